@@ -1,4 +1,4 @@
-//! AES-256-GCM, in one piece or over data of any size.
+//! One-shot and streaming AES-256-GCM.
 
 mod stream;
 
@@ -32,10 +32,10 @@ impl PartialEq for AesKey {
 impl Eq for AesKey {}
 
 impl AesKey {
-    /// Creates a key from its 32 bytes.
+    /// Creates a key from raw bytes.
     ///
     /// # Errors
-    /// Never for 32 bytes; the provider's interface allows it.
+    /// Does not fail for a 32-byte key. The `Result` only reflects the crypto provider's interface.
     pub fn from_bytes(bytes: [u8; 32]) -> Result<Self> {
         let key = UnboundKey::new(&AES_256_GCM, &bytes).map_err(|_| CryptoError::key("AES-256 key", "length"))?;
         Ok(Self {
@@ -70,10 +70,10 @@ impl AesKey {
         tag.as_ref().try_into().map_err(|_| CryptoError::Encryption)
     }
 
-    /// Decrypts `data` in place after verifying the tag.
+    /// Verifies the tag and decrypts `data` in place.
     ///
     /// # Errors
-    /// [`CryptoError::Decryption`]; `data` must not be used then.
+    /// Returns [`CryptoError::Decryption`] if authentication fails, in which case `data` must not be used.
     pub fn open_in_place(&self, iv: &[u8; IV], aad: &[u8], data: &mut Vec<u8>, tag: &[u8; TAG]) -> Result<()> {
         data.extend_from_slice(tag);
         let opened = self
@@ -85,10 +85,10 @@ impl AesKey {
         Ok(())
     }
 
-    /// Encrypts into the layout of CCF's `GcmCipher`: tag ‖ IV ‖ ciphertext.
+    /// Encrypts `plain` into the layout of CCF's `GcmCipher`: tag ‖ IV ‖ ciphertext.
     ///
     /// # Errors
-    /// As [`Self::seal_in_place`].
+    /// Fails in the same cases as [`Self::seal_in_place`].
     pub fn seal_blob(&self, iv: [u8; IV], aad: &[u8], plain: &[u8]) -> Result<Vec<u8>> {
         let mut data = plain.to_vec();
         let tag = self.seal_in_place(&iv, aad, &mut data)?;
@@ -98,7 +98,7 @@ impl AesKey {
     /// Decrypts the output of [`Self::seal_blob`].
     ///
     /// # Errors
-    /// [`CryptoError::Decryption`], also for a blob that is too short.
+    /// Returns [`CryptoError::Decryption`] if authentication fails or the blob is too short.
     pub fn open_blob(&self, aad: &[u8], blob: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
         let (tag, rest) = blob.split_first_chunk::<TAG>().ok_or(CryptoError::Decryption)?;
         let (iv, data) = rest.split_first_chunk::<IV>().ok_or(CryptoError::Decryption)?;

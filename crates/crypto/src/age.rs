@@ -1,10 +1,11 @@
-//! Files in the age format, version 1 (c2sp.org/age), encrypted to X25519 keys.
+//! The age file format, version 1 (c2sp.org/age), with X25519 recipients.
 //!
-//! A file begins with a text, the header, which has the key of the file once for each recipient. The content follows in chunks of
-//! 64 KiB, each encrypted with ChaCha20-Poly1305 under a nonce that counts it and marks the last one (STREAM). So a file of any
-//! size needs the memory of one chunk, and cannot be reordered or truncated without notice.
+//! A file starts with a text header that contains the file key, wrapped once for each recipient. The content follows in
+//! 64 KiB chunks. Each chunk is encrypted with ChaCha20-Poly1305 under a nonce that encodes its index and marks the
+//! final chunk (the STREAM construction). A file of any size therefore needs only one chunk in memory, and reordering
+//! or truncation is detected.
 //!
-//! The format does not prove who has encrypted a file: everybody who knows a [`Recipient`] can do so.
+//! The format does not authenticate the sender: anyone who knows a [`Recipient`] can encrypt a file to it.
 
 mod header;
 mod payload;
@@ -18,50 +19,49 @@ use zeroize::Zeroizing;
 use crate::{CryptoError, Result, random_bytes};
 pub use payload::{Decryptor, Encryptor, Parts};
 
-/// Human-readable part of a recipient.
+/// The Bech32 human-readable part of a recipient.
 const RECIPIENT: &str = "age";
 
-/// Human-readable part of an identity, which is written in upper case.
+/// The Bech32 human-readable part of an identity. Identities are encoded in upper case.
 const IDENTITY: &str = "age-secret-key-";
 
-/// Beginning of an identity.
 const IDENTITY_START: &str = "AGE-SECRET-KEY-1";
 
-/// Why a file cannot be decrypted.
+/// An error from reading or writing an age file.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AgeError {
-    /// The file is in another format.
+    /// The file is not in the age format.
     #[error("the file is not encrypted in the age format")]
     NotAge,
-    /// The file is text: age's option `--armor` encodes files in base64.
+    /// The file is ASCII-armoured (base64-encoded with age's `--armor` option), which is not supported.
     #[error("ASCII-armoured age files are not supported. Encrypt the file without --armor")]
     Armored,
-    /// The header violates the format.
+    /// The header is malformed.
     #[error("the age header is damaged: {0}")]
     Header(&'static str),
     /// The file is encrypted with a passphrase.
     #[error("the file is encrypted with a passphrase instead of a key")]
     Passphrase,
-    /// No given key opens the file.
+    /// None of the supplied identities can decrypt the file.
     #[error("the file is encrypted to a different key")]
     OtherKey,
-    /// The file ends too early.
+    /// The file is truncated.
     #[error("the file is truncated. Copy it again")]
     Truncated,
-    /// The content is modified, or the file ends within a chunk.
+    /// The content was modified, or the file is truncated in the middle of a chunk.
     #[error("the file is damaged or truncated, starting at byte {0} of its content. Copy it again")]
     Damaged(u64),
-    /// The file cannot be read.
+    /// An I/O operation failed.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The provider failed.
+    /// The crypto provider failed.
     #[error(transparent)]
     Crypto(#[from] CryptoError),
 }
 
 impl From<AgeError> for io::Error {
-    /// Faults of the content become [`io::ErrorKind::InvalidData`].
+    /// Passes I/O errors through and maps all other errors to [`io::ErrorKind::InvalidData`].
     fn from(error: AgeError) -> Self {
         match error {
             AgeError::Io(why) => why,
@@ -70,36 +70,36 @@ impl From<AgeError> for io::Error {
     }
 }
 
-/// The private part of a key, which decrypts: `AGE-SECRET-KEY-1…`.
+/// An age private key, used for decryption: `AGE-SECRET-KEY-1…`.
 #[derive(Clone)]
 pub struct Identity {
     secret: Zeroizing<[u8; 32]>,
     recipient: Recipient,
 }
 
-/// The public part of a key, which encrypts: `age1…`.
+/// An age public key, used for encryption: `age1…`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Recipient([u8; 32]);
 
 impl Identity {
-    /// Generates a key.
+    /// Generates a random identity.
     ///
     /// # Errors
-    /// [`CryptoError::Randomness`].
+    /// Returns [`CryptoError::Randomness`] if the random number generator fails.
     pub fn generate() -> Result<Self> {
         Self::from_secret(Zeroizing::new(random_bytes()?))
     }
 
-    /// Returns the public part.
+    /// Returns the corresponding public key.
     #[must_use]
     pub fn recipient(&self) -> Recipient {
         self.recipient
     }
 
-    /// Returns the private part as text.
+    /// Encodes the private key in Bech32.
     ///
     /// # Errors
-    /// Never for keys of this length; the interface of the encoder allows it.
+    /// Does not fail for keys of this length. The `Result` only reflects the encoder's interface.
     pub fn to_text(&self) -> Result<Zeroizing<String>> {
         let encoded = Hrp::parse(IDENTITY)
             .ok()
@@ -109,10 +109,10 @@ impl Identity {
             .ok_or_else(|| CryptoError::key("age key", "the key cannot be encoded"))
     }
 
-    /// Returns the content of a key file as `age-keygen` writes it: the private part, below a comment with the public one.
+    /// Formats a key file as `age-keygen` does: a comment with the public key, followed by the private key.
     ///
     /// # Errors
-    /// As [`Self::to_text`].
+    /// Fails in the same cases as [`Self::to_text`].
     pub fn to_key_file(&self) -> Result<Zeroizing<String>> {
         Ok(Zeroizing::new(format!(
             "# public key: {}\n{}\n",
@@ -121,10 +121,10 @@ impl Identity {
         )))
     }
 
-    /// Derives the shared secret of this key and the public part of another.
+    /// Performs X25519 key agreement with `peer` and returns the shared secret.
     fn agree(&self, peer: &Recipient) -> Option<Zeroizing<[u8; 32]>> {
         let own = PrivateKey::from_private_key(&X25519, &*self.secret).ok()?;
-        // The provider refuses public parts that lead to a secret of zeros.
+        // The crypto provider rejects public keys that would produce an all-zero shared secret.
         agree(&own, UnparsedPublicKey::new(&X25519, peer.0), (), |secret| {
             secret.try_into().map(Zeroizing::new).map_err(|_| ())
         })
@@ -203,16 +203,16 @@ impl fmt::Debug for Recipient {
     }
 }
 
-/// Whether a text has a private key of age.
+/// Returns whether any line of `text` starts like an age private key.
 #[must_use]
 pub fn is_key_file(text: &str) -> bool {
     text.lines().any(|line| line.starts_with(IDENTITY_START))
 }
 
-/// Parses a key file: a private key on each line, besides comments and empty lines.
+/// Parses a key file with one private key per line. Comments and empty lines are ignored.
 ///
 /// # Errors
-/// [`CryptoError::Key`] for another line, or if there is no key.
+/// Returns [`CryptoError::Key`] if any other line is present or the file contains no key.
 pub fn read_key_file(text: &str) -> Result<Vec<Identity>> {
     let lines = text
         .lines()
@@ -233,7 +233,7 @@ pub fn read_key_file(text: &str) -> Result<Vec<Identity>> {
     }
 }
 
-/// Decodes 32 bytes in Bech32.
+/// Decodes a 32-byte Bech32 value whose human-readable part is `prefix`.
 fn decode(prefix: &str, text: &str) -> Option<Zeroizing<[u8; 32]>> {
     let parsed = CheckedHrpstring::new::<Bech32>(text).ok()?;
     let is_expected = parsed.hrp().to_lowercase() == prefix;

@@ -1,4 +1,4 @@
-//! X.509 certificates: their fields, their intended use, and the verification of their signatures.
+//! X.509 certificate parsing, key usage checks and signature verification.
 
 use base64::prelude::*;
 use x509_parser::{
@@ -14,19 +14,19 @@ use crate::{
     sha256,
 };
 
-/// Maximum size of a certificate in DER, in bytes. TLS accepts no larger ones either.
+/// Maximum size of a DER certificate, in bytes. TLS does not accept larger certificates either.
 pub const MAX_CERTIFICATE_BYTES: usize = 64 << 10;
 
-/// Maximum number of certificates in a PEM text; operating systems ship about 150 trusted roots.
+/// Maximum number of certificates in a PEM bundle. For comparison, operating systems ship about 150 trusted roots.
 pub const MAX_CERTIFICATES: usize = 256;
 
-/// Maximum size of a PEM text with certificates, in bytes.
+/// Maximum size of a PEM certificate bundle, in bytes.
 pub const MAX_PEM_BYTES: usize = 512 << 10;
 
-/// Beginning of a name that is a digest (RFC 6920).
+/// Prefix of a URI that identifies an object by its SHA-256 digest (RFC 6920).
 pub(crate) const DIGEST_NAME: &str = "ni:///sha-256;";
 
-/// An X.509 certificate (RFC 5280): its DER and the fields in use.
+/// An X.509 certificate (RFC 5280), stored as DER together with its commonly used fields.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Certificate {
     der: Vec<u8>,
@@ -54,10 +54,10 @@ impl Certificate {
         })
     }
 
-    /// Parses the first certificate of a PEM text.
+    /// Parses the first certificate in a PEM string.
     ///
     /// # Errors
-    /// [`CryptoError::Certificate`]
+    /// Returns [`CryptoError::Certificate`] if the input is malformed or contains no certificate.
     pub fn from_pem(text: &str) -> Result<Self> {
         let first = certificates_from_pem(text)?.into_iter().next();
         first.ok_or_else(|| CryptoError::Certificate("no PEM block of a certificate".into()))
@@ -75,14 +75,16 @@ impl Certificate {
         encode_pem(&pem::Pem::new("CERTIFICATE", self.der.clone()))
     }
 
-    /// Returns SHA-256 of the DER in hex: the id of a member or user.
+    /// Returns the hex-encoded SHA-256 hash of the DER, which serves as a member or user ID.
     #[must_use]
     pub fn id(&self) -> String {
         hex::encode(sha256(&self.der))
     }
 
-    /// Returns the member id that the certificate names: the digest of the member's first certificate, for a renewed one, and
-    /// otherwise [`Self::id`]. The maker of a certificate can write any id into it.
+    /// Returns the member ID that the certificate claims. For a renewed certificate, this is the digest of the member's
+    /// first certificate. Otherwise, it is [`Self::id`].
+    ///
+    /// The claim is not verified: whoever creates a certificate can put any ID in it.
     #[must_use]
     pub fn member_id(&self) -> String {
         parse(&self.der)
@@ -99,32 +101,32 @@ impl Certificate {
         PublicKey::from_spki_der(&self.spki)
     }
 
-    /// Returns the subject's public key of any kind, as SubjectPublicKeyInfo DER.
+    /// Returns the subject's public key as SubjectPublicKeyInfo DER, regardless of key type.
     #[must_use]
     pub fn spki_der(&self) -> &[u8] {
         &self.spki
     }
 
-    /// Returns the subject as text, for example `CN=CCF Service`.
+    /// Returns the subject name, such as `CN=CCF Service`.
     #[must_use]
     pub fn subject(&self) -> &str {
         &self.subject
     }
 
-    /// Returns the start of validity, in seconds since 1970.
+    /// Returns the start of the validity period, in seconds since the Unix epoch.
     #[must_use]
     pub fn not_before(&self) -> i64 {
         self.not_before
     }
 
-    /// Returns the end of validity, in seconds since 1970.
+    /// Returns the end of the validity period, in seconds since the Unix epoch.
     #[must_use]
     pub fn not_after(&self) -> i64 {
         self.not_after
     }
 
-    /// Returns the time from which a warning about expiry is due, in seconds since 1970: 30 days before the end, or the
-    /// last third of a validity shorter than 90 days.
+    /// Returns the time at which to start warning about expiry, in seconds since the Unix epoch. This is 30 days before
+    /// expiry, or the start of the last third of the validity period if that period is shorter than 90 days.
     #[must_use]
     pub fn expiry_warning_from(&self) -> i64 {
         const NEAR: i64 = 30 * 86_400;
@@ -138,10 +140,10 @@ impl Certificate {
         self.expiry_warning_from()
     }
 
-    /// Returns whether two certificates are for the same key, subject and alternative names.
+    /// Returns whether both certificates have the same key, subject and subject alternative names.
     ///
     /// # Errors
-    /// [`CryptoError::Certificate`]
+    /// Returns [`CryptoError::Certificate`] if either certificate cannot be parsed.
     pub fn has_same_owner(&self, other: &Self) -> Result<bool> {
         let own = parse(&self.der)?;
         let others = parse(&other.der)?;
@@ -152,7 +154,8 @@ impl Certificate {
     /// Checks that `issuer`'s ECDSA key signed this certificate. Validity dates and extensions are not checked.
     ///
     /// # Errors
-    /// [`CryptoError::Signature`], or [`CryptoError::Certificate`] for an algorithm that is not ECDSA.
+    /// Returns [`CryptoError::Signature`] for an invalid signature, or [`CryptoError::Certificate`] if the algorithm is
+    /// not ECDSA.
     pub fn verify_issued_by(&self, issuer: &Self) -> Result<()> {
         let parsed = parse(&self.der)?;
         match peer_key::scheme_of(&parsed.signature_algorithm)? {
@@ -162,11 +165,11 @@ impl Certificate {
     }
 }
 
-/// Parses all certificates of a PEM text, which may contain other blocks, too.
+/// Parses all certificates in a PEM string, ignoring other block types.
 ///
 /// # Errors
-/// [`CryptoError::Certificate`] for malformed PEM or a malformed certificate, or above [`MAX_PEM_BYTES`] or
-/// [`MAX_CERTIFICATES`].
+/// Returns [`CryptoError::Certificate`] if the PEM or a certificate is malformed, or the input exceeds
+/// [`MAX_PEM_BYTES`] or [`MAX_CERTIFICATES`].
 pub fn certificates_from_pem(text: &str) -> Result<Vec<Certificate>> {
     check_size("a text with certificates", text.len(), MAX_PEM_BYTES)?;
     let blocks = pem_file::parse_all(text).map_err(CryptoError::Certificate)?;
@@ -184,7 +187,7 @@ pub fn certificates_from_pem(text: &str) -> Result<Vec<Certificate>> {
         .collect()
 }
 
-/// Returns the digest in an alternative name of the form [`DIGEST_NAME`], hex.
+/// Returns the hex-encoded digest from a subject alternative name that starts with [`DIGEST_NAME`].
 fn named_digest(certificate: &X509Certificate<'_>) -> Option<String> {
     let names = certificate.subject_alternative_name().ok()??;
     let digest = names.value.general_names.iter().find_map(|name| match name {
@@ -195,7 +198,7 @@ fn named_digest(certificate: &X509Certificate<'_>) -> Option<String> {
     (digest.len() == 32).then(|| hex::encode(digest))
 }
 
-/// Returns the encoded alternative names.
+/// Returns the raw value of the subject alternative name extension.
 fn alternative_names<'a>(certificate: &X509Certificate<'a>) -> Option<&'a [u8]> {
     let names = certificate
         .extensions()
@@ -222,7 +225,7 @@ fn check_size(what: &str, bytes: usize, most: usize) -> Result<()> {
     )))
 }
 
-// Intended use of a certificate, as its extensions state it.
+// Checks of a certificate's intended use, based on its extensions.
 
 impl Certificate {
     /// Returns whether `keyUsage` permits the key to sign certificates (RFC 5280 section 4.2.1.3). Strict verifiers
@@ -248,13 +251,13 @@ impl Certificate {
     }
 }
 
-// Certificates of parties outside the service, whose keys may be RSA.
+// Support for external parties' certificates, which may use RSA keys.
 
 impl Certificate {
-    /// Returns the subject's public key, of any kind that [`PeerPublicKey`] supports.
+    /// Returns the subject's public key, which can be of any type that [`PeerPublicKey`] supports.
     ///
     /// # Errors
-    /// [`CryptoError::Key`] for a key of another kind or size.
+    /// Returns [`CryptoError::Key`] for an unsupported key type or size.
     pub fn peer_public_key(&self) -> Result<PeerPublicKey> {
         PeerPublicKey::from_spki_der(&self.spki)
     }
@@ -262,16 +265,18 @@ impl Certificate {
     /// Renamed to [`Self::peer_public_key`].
     ///
     /// # Errors
-    /// As [`Self::peer_public_key`].
+    /// See [`Self::peer_public_key`].
     #[deprecated(note = "renamed to peer_public_key")]
     pub fn foreign_key(&self) -> Result<PeerPublicKey> {
         self.peer_public_key()
     }
 
-    /// Checks that `issuer`'s key, RSA, ECDSA or Ed25519, signed this certificate. Validity dates and extensions are not checked.
+    /// Checks that `issuer`'s key (RSA, ECDSA or Ed25519) signed this certificate. Validity dates and extensions are
+    /// not checked.
     ///
     /// # Errors
-    /// [`CryptoError::Signature`], or [`CryptoError::Certificate`] for another algorithm.
+    /// Returns [`CryptoError::Signature`] for an invalid signature, or [`CryptoError::Certificate`] for an unsupported
+    /// algorithm.
     pub fn verify_peer(&self, issuer: &Self) -> Result<()> {
         let parsed = parse(&self.der)?;
         let signed = parsed.tbs_certificate.as_ref();
@@ -290,7 +295,7 @@ impl Certificate {
     /// Renamed to [`Self::verify_peer`].
     ///
     /// # Errors
-    /// As [`Self::verify_peer`].
+    /// See [`Self::verify_peer`].
     #[deprecated(note = "renamed to verify_peer")]
     pub fn verify_foreign(&self, issuer: &Self) -> Result<()> {
         self.verify_peer(issuer)
@@ -298,10 +303,12 @@ impl Certificate {
 }
 
 impl PeerPublicKey {
-    /// Parses a key from PEM: `PUBLIC KEY`, or `CERTIFICATE`, of which nothing but the key is used.
+    /// Parses a key from a `PUBLIC KEY` or `CERTIFICATE` PEM block. For a certificate, everything except the key is
+    /// ignored.
     ///
     /// # Errors
-    /// [`CryptoError::Key`] as [`Self::from_spki_der`], or [`CryptoError::Certificate`].
+    /// Returns [`CryptoError::Key`] in the same cases as [`Self::from_spki_der`], or [`CryptoError::Certificate`] for a
+    /// malformed certificate.
     pub fn from_pem(text: &str) -> Result<Self> {
         let block = pem_file::parse_first(text).map_err(refused)?;
         match block.tag() {
@@ -312,8 +319,9 @@ impl PeerPublicKey {
     }
 }
 
-/// Returns the signature algorithm between the signed part and the signature if the encoding around them is strict DER.
-/// The parser accepts other tags and lengths there, and the signature does not cover these bytes.
+/// Returns the certificate's outer `signatureAlgorithm` bytes, or `None` if the encoding around the signed part is not
+/// strict DER. The check is needed because the parser accepts other tags and lengths there, and the signature does not
+/// cover those bytes.
 fn unsigned_algorithm<'a>(der: &'a [u8], signed: &[u8], signature: &[u8]) -> Option<&'a [u8]> {
     let bits = [der_head(0x03, signature.len() + 1), vec![0], signature.to_vec()].concat();
     let heads = (2..=5).filter_map(|length| Some(der_head(0x30, der.len().checked_sub(length)?)));
@@ -323,7 +331,7 @@ fn unsigned_algorithm<'a>(der: &'a [u8], signed: &[u8], signature: &[u8]) -> Opt
         .strip_suffix(bits.as_slice())
 }
 
-/// Returns the tag and length of a DER value.
+/// Encodes the tag and length of a DER value.
 fn der_head(tag: u8, length: usize) -> Vec<u8> {
     let bytes: Vec<u8> = length.to_be_bytes().into_iter().skip_while(|byte| *byte == 0).collect();
     match bytes.as_slice() {

@@ -1,5 +1,5 @@
-//! DER container formats: PKCS#12 (RFC 7292; `.pfx`, `.p12`), in which Windows and Azure Key Vault store a certificate
-//! with its key, and PKCS#7 (RFC 2315; `.p7b`), in which authorities distribute certificates.
+//! DER container formats. Windows and Azure Key Vault store a certificate and its key as PKCS#12 (RFC 7292; `.pfx`,
+//! `.p12`). Certificate authorities distribute certificates as PKCS#7 (RFC 2315; `.p7b`).
 
 use zeroize::Zeroizing;
 
@@ -8,10 +8,12 @@ use crate::{
     password::{self, DecryptError},
 };
 
-/// Object identifier arc of PKCS#7. The last byte is the content type: 1 data, 2 signed data, 6 encrypted data.
+/// OID prefix for PKCS#7 content types. It is followed by one byte: 1 for data, 2 for signed data or 6 for encrypted
+/// data.
 const PKCS7: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 7];
 
-/// Object identifier arc of PKCS#12 bags. The last byte is the bag type: 1 key, 2 encrypted key, 3 certificate.
+/// OID prefix for PKCS#12 bag types. It is followed by one byte: 1 for a key, 2 for an encrypted key or 3 for a
+/// certificate.
 const BAG: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 0x0c, 0x0a, 1];
 
 const X509_CERTIFICATE: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 9, 0x16, 1];
@@ -20,22 +22,21 @@ const VERSION_OF_PKCS12: u32 = 3;
 
 const SET: u8 = 0x31;
 
-/// `[0]`, constructed.
+/// The DER tag for a constructed, context-specific `[0]`.
 const EXPLICIT_0: u8 = 0xa0;
 
-/// `[0]`, primitive.
+/// The DER tag for a primitive, context-specific `[0]`.
 const IMPLICIT_0: u8 = 0x80;
 
-/// Contents of a PKCS#12 file.
 #[derive(Default)]
 pub(crate) struct Contents {
-    /// Certificates, DER.
+    /// DER-encoded certificates.
     pub(crate) certificates: Vec<Vec<u8>>,
-    /// Private keys, PKCS#8 DER.
+    /// Private keys in PKCS#8 DER.
     pub(crate) keys: Vec<Zeroizing<Vec<u8>>>,
 }
 
-/// Returns whether the first bytes are those of a PKCS#12 file.
+/// Returns whether `bytes` starts like a PKCS#12 file.
 pub(crate) fn is_pkcs12(bytes: &[u8]) -> bool {
     safe(bytes).is_some() || is_streamed(bytes)
 }
@@ -45,7 +46,7 @@ fn is_streamed(bytes: &[u8]) -> bool {
     bytes.starts_with(&[SEQUENCE, 0x80, 0x02, 0x01, 0x03, SEQUENCE])
 }
 
-/// The authenticated safe of a PKCS#12 file.
+/// Extracts the `AuthenticatedSafe` structure from a PKCS#12 file.
 fn safe(bytes: &[u8]) -> Option<Der<'_>> {
     let mut file = Der::only_sequence(bytes)?;
     file.number().filter(|version| *version == VERSION_OF_PKCS12)?;
@@ -54,7 +55,8 @@ fn safe(bytes: &[u8]) -> Option<Der<'_>> {
     Der::only_sequence(Der(info.take(EXPLICIT_0)?).take(OCTET_STRING)?)
 }
 
-/// Decrypts a PKCS#12 file. The MAC is not verified: a wrong passphrase or a damaged file does not yield a certificate.
+/// Decrypts a PKCS#12 file. The MAC is not verified, because a wrong passphrase or a damaged file does not yield a
+/// certificate anyway.
 pub(crate) fn pkcs12(bytes: &[u8], passphrase: &str) -> Result<Contents, DecryptError> {
     let mut safe = safe(bytes).ok_or(DecryptError::Algorithm)?;
     let mut contents = Contents::default();
@@ -100,7 +102,7 @@ fn bags(mut bags: Der<'_>, passphrase: &str, contents: &mut Contents) -> Result<
     Ok(())
 }
 
-/// Returns the certificate of a bag if it is an X.509 certificate.
+/// Returns the contents of a PKCS#12 certificate bag if it holds an X.509 certificate.
 fn certificate(bag: &[u8]) -> Option<&[u8]> {
     let mut bag = Der::only_sequence(bag)?;
     bag.take(OID).filter(|kind| *kind == X509_CERTIFICATE)?;
@@ -112,7 +114,7 @@ pub(crate) fn open_key(encrypted: &[u8], passphrase: &str) -> Result<Zeroizing<V
     let parts = Der::only_sequence(encrypted).and_then(|mut key| Some((key.sequence()?, key.take(OCTET_STRING)?)));
     let (algorithm, encrypted) = parts.ok_or(DecryptError::Algorithm)?;
     let key = password::decrypt(algorithm, encrypted, passphrase)?;
-    // One wrong passphrase in 256 yields valid padding.
+    // A wrong passphrase yields valid padding once in 256 attempts, so check the DER structure too.
     if Der::only_sequence(&key).is_some() {
         Ok(key)
     } else {
@@ -120,7 +122,7 @@ pub(crate) fn open_key(encrypted: &[u8], passphrase: &str) -> Result<Zeroizing<V
     }
 }
 
-/// Returns the certificates of a PKCS#7 file as DER, or `None` for another format.
+/// Returns the DER certificates in a PKCS#7 file, or `None` if the input is not PKCS#7.
 pub(crate) fn pkcs7(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
     let mut info = Der::only_sequence(bytes)?;
     info.take(OID)?.strip_prefix(PKCS7).filter(|kind| *kind == [2])?;

@@ -1,4 +1,4 @@
-//! COSE_Sign1 messages (RFC 9052): governance requests signed by members, and signatures of the service.
+//! COSE_Sign1 messages (RFC 9052), used for members' governance requests and for the service's signatures.
 
 mod peer;
 mod statement;
@@ -13,7 +13,7 @@ use crate::{CryptoError, Curve, Digest, MlDsaKey, PublicKey, Result, SigningKey}
 pub use statement::{StatementHeader, digest_algorithm, digest_length, key_set, problem_details, single_key, text_map};
 pub use transparency::{InclusionProof, ec_key};
 
-/// Header label of the verifiable data structure, and its value for a CCF ledger.
+/// The "verifiable data structure" header label, and its value for a CCF ledger.
 const VDS: (i64, i64) = (395, 2);
 
 /// Label of the CWT claims in the protected header (RFC 9597).
@@ -25,13 +25,14 @@ const SUB: i64 = 2;
 
 const IAT: i64 = 6;
 
-/// CBOR tag of a time in seconds since 1970 (RFC 8949 section 3.4.2).
+/// The CBOR tag for a time in seconds since the Unix epoch (RFC 8949 section 3.4.2).
 const EPOCH_TIME: u64 = 1;
 
-/// Protected header with the reason that a member gives for a ballot: text.
+/// Label of the protected text header in which a member gives the reason for a ballot.
 pub const REASON: &str = "cgs.reason";
 
-/// A received message. The protected header is kept as received, so the signature is verified over the original bytes.
+/// A decoded COSE_Sign1 message. The protected header's original bytes are retained, so the signature is verified over
+/// exactly what was received.
 #[derive(Debug, Clone)]
 pub struct Sign1 {
     inner: CoseSign1,
@@ -47,14 +48,14 @@ impl Sign1 {
         Ok(Self { inner })
     }
 
-    /// Returns whether `bytes` are the canonical encoding of this message, which this crate and CCF write. CBOR allows
+    /// Returns whether `bytes` is the canonical encoding of this message, as written by this crate and CCF. CBOR allows
     /// several encodings of the parts that the signature does not cover.
     #[must_use]
     pub fn is_encoded_as(&self, bytes: &[u8]) -> bool {
         encode(self.inner.clone()).is_ok_and(|encoded| encoded == bytes)
     }
 
-    /// Returns the algorithm of the protected header if it is an integer.
+    /// Returns the protected `alg` header if it is an integer.
     #[must_use]
     pub fn algorithm(&self) -> Option<i64> {
         match self.inner.protected.header.alg.as_ref()? {
@@ -64,14 +65,14 @@ impl Sign1 {
         }
     }
 
-    /// Returns the key id; `None` if absent or empty.
+    /// Returns the key ID, or `None` if it is missing or empty.
     #[must_use]
     pub fn kid(&self) -> Option<&[u8]> {
         let kid = &self.inner.protected.header.key_id;
         (!kid.is_empty()).then_some(kid.as_slice())
     }
 
-    /// Returns the value of a protected header with a text label.
+    /// Returns the value of the protected header labelled `name`.
     #[must_use]
     pub fn header(&self, name: &str) -> Option<&Value> {
         let wanted = Label::Text(name.to_owned());
@@ -84,20 +85,20 @@ impl Sign1 {
             .map(|(_, value)| value)
     }
 
-    /// Returns a protected header with a text label and a text value.
+    /// Returns the protected header `name` if its value is a string.
     #[must_use]
     pub fn text_header(&self, name: &str) -> Option<&str> {
         self.header(name)?.as_text()
     }
 
-    /// Returns a protected header with a text label and an integer value.
+    /// Returns the protected header `name` if its value is an integer.
     #[must_use]
     pub fn int_header(&self, name: &str) -> Option<i64> {
         self.header(name)?.as_integer()?.try_into().ok()
     }
 
-    /// Returns the time of signing from the CWT claims (RFC 8392, `iat`), in seconds since 1970. It can be a floating-point number, whose
-    /// fraction is ignored. Some issuers write it with the CBOR tag of times.
+    /// Returns the signing time from the CWT `iat` claim (RFC 8392), in seconds since the Unix epoch. Floating-point
+    /// values are truncated, and the CBOR epoch time tag that some issuers add is accepted.
     #[must_use]
     pub fn issued_at(&self) -> Option<i64> {
         let is_claims = |(label, _): &&(Label, Value)| *label == Label::Int(CWT_CLAIMS);
@@ -113,16 +114,17 @@ impl Sign1 {
         }
     }
 
-    /// Returns the payload; `None` if it is detached.
+    /// Returns the payload, or `None` if it is detached.
     #[must_use]
     pub fn payload(&self) -> Option<&[u8]> {
         self.inner.payload.as_deref()
     }
 
-    /// Encodes the message with another payload, or detached from it. The signature stays as it is.
+    /// Encodes the message with a different payload, or with a detached payload for `None`. The signature is left
+    /// unchanged.
     ///
     /// # Errors
-    /// [`CryptoError::Cose`] for headers that cannot be encoded.
+    /// Returns [`CryptoError::Cose`] if the headers cannot be encoded.
     pub fn with_payload(&self, payload: Option<&[u8]>) -> Result<Vec<u8>> {
         let payload = payload.map(<[u8]>::to_vec);
         encode(CoseSign1 {
@@ -146,8 +148,8 @@ impl Sign1 {
     /// Verifies the signature of a message with an attached payload.
     ///
     /// # Errors
-    /// [`CryptoError::Cose`] for a detached payload or an algorithm that does not match the key,
-    /// [`CryptoError::Signature`].
+    /// Returns [`CryptoError::Cose`] if the payload is detached or the algorithm does not match the key, and
+    /// [`CryptoError::Signature`] if the signature is invalid.
     pub fn verify(&self, key: &impl Verifier) -> Result<()> {
         self.check_algorithm(key)?;
         if self.inner.payload.is_none() {
@@ -160,7 +162,7 @@ impl Sign1 {
     /// Verifies the signature of a message with a detached payload.
     ///
     /// # Errors
-    /// As [`Self::verify`].
+    /// Fails like [`Self::verify`], except that the payload must be detached.
     pub fn verify_detached(&self, payload: &[u8], key: &impl Verifier) -> Result<()> {
         self.check_algorithm(key)?;
         if self.inner.payload.is_some() {
@@ -181,27 +183,27 @@ impl Sign1 {
     }
 }
 
-/// Protected header of a governance request of a member.
+/// The protected header of a member's governance request.
 #[derive(Debug, Clone, Copy)]
 pub struct GovernanceHeader<'a> {
-    /// Member id.
+    /// The signing member's ID.
     pub kid: &'a str,
     /// Message type: `proposal`, `ballot`, `ack`, …
     pub kind: &'a str,
-    /// Seconds since 1970.
+    /// Creation time, in seconds since the Unix epoch.
     pub created_at: i64,
-    /// The proposal that the request is about.
+    /// The proposal that the request refers to, if any.
     pub proposal_id: Option<&'a str>,
-    /// Reason for a ballot, in the header [`REASON`].
+    /// The reason for a ballot, sent in the [`REASON`] header.
     pub reason: Option<&'a str>,
 }
 
 impl GovernanceHeader<'_> {
-    /// Creates the signed message. `sign` returns the signature r ‖ s of its argument by a key on `curve`, with the hash
-    /// that belongs to the curve.
+    /// Creates the signed message. The `sign` callback must sign its argument with a key on `curve`, using that curve's
+    /// hash function, and return the signature as r ‖ s.
     ///
     /// # Errors
-    /// If signing fails.
+    /// Fails if signing fails.
     pub fn sign(&self, curve: Curve, payload: &[u8], sign: impl FnOnce(&[u8]) -> Result<Vec<u8>>) -> Result<Vec<u8>> {
         let mut header = HeaderBuilder::new()
             .algorithm(algorithm(curve))
@@ -225,11 +227,11 @@ impl GovernanceHeader<'_> {
     }
 }
 
-/// Creates a governance request of a member: `kid` is the member id, `kind` the message type (`proposal`, `ballot`,
-/// `ack`, …), `created_at` seconds since 1970.
+/// Signs a member's governance request. `kid` is the member ID, `kind` is the message type (`proposal`, `ballot`,
+/// `ack`, …), and `created_at` is in seconds since the Unix epoch.
 ///
 /// # Errors
-/// If signing fails.
+/// Fails if signing fails.
 pub fn sign_governance(
     key: &SigningKey,
     kid: &str,
@@ -248,10 +250,10 @@ pub fn sign_governance(
     header.sign(key.curve(), payload, |data| key.sign(data))
 }
 
-/// Signs a Merkle root with the key of the service, as in each signature transaction (detached payload).
+/// Signs a Merkle root with the service key, for use in a signature transaction. The payload is detached.
 ///
 /// # Errors
-/// If signing fails.
+/// Fails if signing fails.
 pub fn sign_ledger_root(
     key: &SigningKey,
     root: &Digest,
@@ -282,11 +284,13 @@ pub fn sign_ledger_root(
     encode(message)
 }
 
-/// Endorses a service identity with the current one. The payload is the endorsed key; `epoch` names the first
-/// transaction of the endorsed identity and, unless it is the current one, its last transaction and signed root.
+/// Endorses a service identity with the current service key. The payload is the endorsed public key.
+///
+/// `epoch_start` is the endorsed identity's first transaction. For a previous identity, `epoch_end` gives its last
+/// transaction and signed Merkle root.
 ///
 /// # Errors
-/// If signing fails.
+/// Fails if signing fails.
 pub fn endorse_identity(
     key: &SigningKey,
     endorsed: &PublicKey,
@@ -312,7 +316,8 @@ pub fn endorse_identity(
     encode(message)
 }
 
-/// A path from a leaf to the root: for each step, whether the sibling is the left child, and its hash.
+/// A Merkle path from a leaf to the root. Each step holds a flag that is true if the sibling is on the left, and the
+/// sibling's hash.
 pub type MerklePath = [(bool, Digest)];
 
 /// Adds an inclusion proof to a ledger signature, which turns it into a COSE receipt (CCF profile, header 396).
@@ -346,7 +351,7 @@ pub fn attach_proof(
 }
 
 fn whole_seconds(seconds: f64) -> Option<i64> {
-    /// The largest range in which doubles represent all integers.
+    /// 2^53, the limit up to which an `f64` represents every integer exactly.
     const LATEST: f64 = 9_007_199_254_740_992.0;
     let is_kept = (0.0..=LATEST).contains(&seconds);
     #[expect(
@@ -371,25 +376,25 @@ fn encode(message: CoseSign1) -> Result<Vec<u8>> {
         .map_err(|why| CryptoError::Cose(why.to_string()))
 }
 
-// Keys that verify messages.
+// Verification keys.
 
-/// A key that verifies messages.
+/// A public key that can verify COSE signatures.
 pub trait Verifier {
-    /// Returns the algorithms that a message signed with this key can name, as numbers of the IANA registry.
+    /// Returns the IANA COSE algorithm IDs that are valid for this key.
     fn algorithms(&self) -> &'static [i64];
 
-    /// Returns the hex SHA-256 of the DER key.
+    /// Returns the hex-encoded SHA-256 hash of the DER-encoded key.
     fn id(&self) -> String;
 
     /// Verifies a signature.
     ///
     /// # Errors
-    /// [`CryptoError::Signature`]
+    /// Returns [`CryptoError::Signature`] if the signature is invalid.
     fn check(&self, message: &[u8], signature: &[u8]) -> Result<()>;
 }
 
 impl Verifier for PublicKey {
-    /// The names of RFC 9864 include the curve.
+    /// Returns both the generic ECDSA algorithm ID and the curve-specific ID from RFC 9864.
     fn algorithms(&self) -> &'static [i64] {
         match self.curve() {
             Curve::P256 => &[-7, -9],

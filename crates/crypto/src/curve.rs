@@ -1,4 +1,4 @@
-//! The elliptic curves of ECDSA keys, and the two encodings of their signatures.
+//! ECDSA curves, and conversion between the fixed-length and DER signature encodings.
 
 use aws_lc_rs::{
     digest::Digest as ProviderDigest,
@@ -10,7 +10,7 @@ use crate::{
     der::{self, INTEGER, SEQUENCE},
 };
 
-/// Elliptic curves that CCF supports, each with the hash that COSE pairs with it.
+/// The elliptic curves that CCF supports. Each curve uses the hash function that COSE assigns to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Curve {
     /// secp256r1 with SHA-256 (ES256).
@@ -22,10 +22,10 @@ pub enum Curve {
 }
 
 impl Curve {
-    /// All curves, that with the shortest keys first.
+    /// All curves, in order of increasing key size.
     pub const ALL: [Self; 3] = [Self::P256, Self::P384, Self::P521];
 
-    /// Returns the name in JSON Web Keys (RFC 7518, section 6.2.1.1).
+    /// Returns the curve's JSON Web Key name (RFC 7518, section 6.2.1.1).
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -35,7 +35,7 @@ impl Curve {
         }
     }
 
-    /// Returns the curve with this name in JSON Web Keys.
+    /// Looks up a curve by its JSON Web Key name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|curve| curve.name() == name)
@@ -51,14 +51,14 @@ impl Curve {
         }
     }
 
-    /// Converts a signature r ‖ s to DER (RFC 3279 section 2.2.3), which TLS and X.509 use. Returns `None` for another
-    /// length.
+    /// Converts an r ‖ s signature to DER (RFC 3279 section 2.2.3), as used by TLS and X.509. Returns `None` if the
+    /// signature's length is wrong for this curve.
     #[must_use]
     pub fn signature_to_der(self, signature: &[u8]) -> Option<Vec<u8>> {
         der_of_fixed(signature, self.signature_length() / 2)
     }
 
-    /// Hashes a message as signatures of this curve do: SHA-256, SHA-384 or SHA-512.
+    /// Hashes a message with this curve's hash function: SHA-256, SHA-384 or SHA-512.
     #[must_use]
     pub fn hash(self, message: &[u8]) -> Vec<u8> {
         self.hash_function().digest(message)
@@ -113,7 +113,7 @@ pub(crate) fn der_of_fixed(signature: &[u8], length: usize) -> Option<Vec<u8>> {
 fn der_integer(number: &[u8]) -> Vec<u8> {
     let zeros = number.iter().take_while(|byte| **byte == 0).count();
     let digits = number.get(zeros..).unwrap_or_default();
-    // DER integers are signed: a set first bit needs a leading zero, and zero needs one byte.
+    // DER integers are signed, so add a zero byte if the high bit is set or the value is zero.
     let sign: &[u8] = if digits.first().is_none_or(|first| *first >= 0x80) {
         &[0]
     } else {

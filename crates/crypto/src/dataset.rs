@@ -1,14 +1,16 @@
-//! Which version of encrypted data a key is granted for.
+//! Binds a granted data key to specific versions of the encrypted data.
 //!
-//! Who stores encrypted files can exchange two that the same key opens, or bring back an earlier one. So files have a [`DataLabel`], which
-//! only those can write who may bring data, and the secret with which an owner grants a key ([`DataGrant`]) can name the version: one file
-//! ([`DataVersion`]), or the files of a name from one on.
+//! A storage provider could swap two files encrypted with the same key, or roll a file back to an older version. To
+//! prevent this, each file carries a [`DataLabel`] that only authorised data providers can write. The secret in which
+//! an owner grants a key ([`DataGrant`]) can then pin the version, either to one exact file ([`DataVersion`]) or to all
+//! files with a given name from a minimum version onwards.
 //!
-//! A grant is a key file of age with one more line. Where an owner asks for a version, that line is one that earlier releases refuse.
-//! Where it follows from what she has encrypted before, it is a comment to them.
+//! A grant is an age key file with one extra line. If the owner explicitly requests a version, the line is written so
+//! that older cgs versions reject the grant. If the version is inferred from what the owner encrypted previously, the
+//! line is written as a comment, which older cgs versions ignore.
 //!
-//! The grant for a table is also bound to a contract and a description ([`GrantedFiles::Table`]), because an owner can use one key and
-//! one table name in several contracts.
+//! A table grant is also bound to a contract and a table description ([`GrantedFiles::Table`]), because an owner can
+//! reuse a key and a table name across contracts.
 
 mod version;
 
@@ -22,24 +24,25 @@ use crate::{
 };
 pub use version::{DataVersion, ExchangedData, VersionedFile};
 
-/// Beginning of the line that names the version.
+/// Prefix of the key file line that specifies the granted version.
 const LINE: &str = "cgs-data: ";
 
-/// What a file says of itself to those who can decrypt it.
+/// Metadata stored in an encrypted file. It is readable only with the decryption key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DataLabel {
-    /// Name of the encrypted file, without its end `.age`.
+    /// The encrypted file's name, without the `.age` extension.
     pub name: String,
-    /// Time of the encryption in milliseconds since 1970, so that it rises from version to version.
+    /// The version number. It is the encryption time in milliseconds since the Unix epoch, so it increases with each
+    /// version.
     pub number: u64,
-    /// For a table: the digest of the description by which the rows were converted.
+    /// For a table, the digest of the table description that was used to convert the rows.
     pub description: Option<String>,
-    /// For a table: the contract for which it was encrypted, if the owner has specified one.
+    /// For a table, the contract it was encrypted for, if the owner specified one.
     pub contract: Option<String>,
 }
 
 impl DataLabel {
-    /// Names a version.
+    /// Creates a label from a file name and a version number.
     #[must_use]
     pub fn new(name: impl Into<String>, number: u64) -> Self {
         Self {
@@ -50,7 +53,7 @@ impl DataLabel {
         }
     }
 
-    /// Returns the label as it stands in a file.
+    /// Serialises the label for storage in an encrypted file.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut label = Map::from_iter([("name".into(), json!(self.name)), ("number".into(), json!(self.number))]);
@@ -60,7 +63,7 @@ impl DataLabel {
         Value::Object(label).to_string().into_bytes()
     }
 
-    /// Parses the label of a file; `None` if it is another one.
+    /// Parses a file's label, returning `None` if it is not a data label.
     #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let value: Value = serde_json::from_slice(bytes).ok()?;
@@ -72,66 +75,69 @@ impl DataLabel {
         })
     }
 
-    /// Returns whether this is a version of data with a name ([`is_file_of`]).
+    /// Returns whether the labelled file belongs to the dataset `name` (see [`is_file_of`]).
     #[must_use]
     pub fn is_of(&self, name: &str) -> bool {
         is_file_of(&self.name, name)
     }
 }
 
-/// Returns whether data with a name are found in a file: `patients` in `patients.tar`, without the end `.age`.
+/// Returns whether the file name `file`, given without its `.age` extension, belongs to the dataset `name`. For
+/// example, `patients.tar` belongs to `patients`.
 #[must_use]
 pub fn is_file_of(file: &str, name: &str) -> bool {
     let rest = file.strip_prefix(name);
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
-/// The files that a granted key opens.
+/// The files that a clean room can open with a granted key.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum GrantedFiles {
-    /// All that are encrypted to it.
+    /// Every file encrypted to the key.
     #[default]
     Any,
-    /// Those with a name, from a number on.
+    /// Files with a given name and at least a given version number.
     Since {
-        /// The name, and the lowest number.
+        /// The file name and the minimum version number.
         first: DataLabel,
-        /// Whether the owner has asked for it. Otherwise it concerns only this name, and earlier releases ignore it.
+        /// Whether the owner explicitly requested this restriction. If not, it applies only to files with this name,
+        /// and older cgs versions ignore it.
         is_asked: bool,
     },
-    /// One file.
+    /// Exactly one file, identified by its digests.
     Only(Arc<DataVersion>),
     /// The files of one table in one contract.
     Table(TableGrant),
 }
 
-/// The files of a table that the clean rooms of a contract can open: the file that the owner has granted, and later files that were
-/// encrypted for this contract with this description.
+/// Specifies which of a table's files a contract's clean rooms can open: the file that the owner granted, and any later
+/// file encrypted for the same contract and table description.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TableGrant {
-    /// Name in the labels of the files.
+    /// The table name that file labels must match.
     pub name: String,
-    /// Number of the granted file; [`Self::NO_FILE`] if the table was signed before a file was encrypted.
+    /// The granted file's version number, or [`Self::NO_FILE`] if the table was signed before any file was encrypted.
     pub since: u64,
-    /// The contract for which the table was granted. Its later versions inherit the grant unchanged.
+    /// The contract for which the table was granted. Later versions of the contract inherit the grant unchanged.
     pub contract: String,
-    /// Digest of the signed description.
+    /// Digest of the signed table description.
     pub description: String,
 }
 
 /// The reason why a [`TableGrant`] does not cover a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TableMismatch {
-    /// The file belongs to data of another name.
+    /// The file belongs to a dataset with a different name.
     Name,
-    /// The file was encrypted with another description.
+    /// The file was encrypted with a different table description.
     Description,
     /// The file was encrypted for another contract.
     Contract,
     /// The file is older than the granted file.
     Outdated,
-    /// The file specifies no contract, and is not the granted file. It may have been meant for another contract.
+    /// The file is not the granted file and does not specify a contract, so it may have been intended for another
+    /// contract.
     NotGranted,
 }
 
@@ -139,10 +145,10 @@ impl TableGrant {
     /// The value of `since` in a grant that specifies no file.
     pub const NO_FILE: u64 = 0;
 
-    /// Checks the label of a file.
+    /// Checks that this grant covers the file with the given label.
     ///
     /// # Errors
-    /// The first difference.
+    /// Returns the first mismatch found.
     pub fn check(&self, label: &DataLabel) -> std::result::Result<(), TableMismatch> {
         let differs = |found: &Option<String>, granted: &str| found.as_deref().is_some_and(|found| found != granted);
         let is_granted_file = label.number == self.since && self.since != Self::NO_FILE;
@@ -162,17 +168,17 @@ impl TableGrant {
     }
 }
 
-/// A key with the files that it opens, as an owner stores it for clean rooms.
+/// The secret that a data owner stores for clean rooms: decryption keys, and the files they may be used for.
 #[derive(Debug)]
 pub struct DataGrant {
-    /// The keys.
+    /// The age private keys.
     pub keys: Vec<Identity>,
-    /// The files.
+    /// The files that the grant covers.
     pub files: GrantedFiles,
 }
 
 impl DataGrant {
-    /// Adds the files to the text of a key file.
+    /// Returns the contents of `key_file` with a line added that specifies the granted files.
     #[must_use]
     pub fn write(key_file: &str, files: &GrantedFiles) -> Zeroizing<String> {
         let line = match files {
@@ -183,7 +189,7 @@ impl DataGrant {
                 format!("{mark}{LINE}{}", json!({ "name": name, "since": number }))
             }
             GrantedFiles::Only(version) => format!("{LINE}{}", version.to_json()),
-            // Earlier sidecars ignore the last two members, and still check the name and the number.
+            // Older sidecars ignore `contract` and `description`, but still check the name and version number.
             GrantedFiles::Table(table) => {
                 let value = json!({
                     "name": table.name, "since": table.since, "contract": table.contract, "description": table.description,
@@ -195,10 +201,10 @@ impl DataGrant {
         Zeroizing::new(format!("{key_file}{end}{line}\n"))
     }
 
-    /// Parses a granted key, with or without files.
+    /// Parses a granted key file, which may or may not restrict the files it covers.
     ///
     /// # Errors
-    /// [`CryptoError::Key`] as [`read_key_file`], and for a version that this program does not know.
+    /// Returns [`CryptoError::Key`] if [`read_key_file`] fails or the version line has an unsupported format.
     pub fn read(text: &str) -> Result<Self> {
         let mut files = GrantedFiles::Any;
         let mut keys = Zeroizing::new(String::with_capacity(text.len()));

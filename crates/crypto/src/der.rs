@@ -1,23 +1,23 @@
 //! A reader and a writer for DER (X.690): definite lengths and single-byte tags only.
 
-// Tags.
+// ASN.1 tags.
 pub(crate) const INTEGER: u8 = 0x02;
 pub(crate) const OCTET_STRING: u8 = 0x04;
 pub(crate) const OID: u8 = 0x06;
 pub(crate) const SEQUENCE: u8 = 0x30;
 
-/// A sequence of DER values.
+/// A cursor over consecutive DER values.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Der<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Der<'a> {
-    /// Returns the contents of a single sequence without trailing bytes.
+    /// Returns a cursor over the contents of `bytes`, which must be exactly one SEQUENCE with no trailing data.
     pub(crate) fn only_sequence(bytes: &'a [u8]) -> Option<Self> {
         let mut outer = Self(bytes);
         outer.sequence().filter(|_| outer.0.is_empty())
     }
 
-    /// Reads the next value: its tag and its contents.
+    /// Reads the next value and returns its tag and contents.
     pub(crate) fn any(&mut self) -> Option<(u8, &'a [u8])> {
         let (&tag, rest) = self.0.split_first()?;
         let (&first, rest) = rest.split_first()?;
@@ -62,7 +62,7 @@ impl<'a> Der<'a> {
     }
 }
 
-/// Encodes a DER value of less than 64 KiB.
+/// Encodes a DER value whose contents are the concatenated `parts`, which must total less than 64 KiB.
 pub(crate) fn encode<T: AsRef<[u8]>>(tag: u8, parts: &[T]) -> Vec<u8> {
     let length: usize = parts.iter().map(|part| part.as_ref().len()).sum();
     let [.., high, low] = length.to_be_bytes();

@@ -20,7 +20,8 @@ pub fn sha256(data: &[u8]) -> Digest {
     to_array(digest::digest(&SHA256, data).as_ref())
 }
 
-/// Returns whether a text has the form of a SHA-256 digest: 64 hexadecimal digits. Ids of members and proposals have it, too.
+/// Returns whether `text` consists of 64 hexadecimal digits, the format of a SHA-256 digest. Member and proposal IDs
+/// use this format too.
 #[must_use]
 pub fn is_sha256(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|digit| digit.is_ascii_hexdigit())
@@ -36,10 +37,10 @@ pub fn sha256_parts(parts: &[&[u8]]) -> Digest {
     to_array(context.finish().as_ref())
 }
 
-/// Returns the SHA-256 digest of a file, or of another source, without keeping it in memory.
+/// Returns the SHA-256 digest of everything read from `source`, without buffering it all in memory.
 ///
 /// # Errors
-/// The source cannot be read.
+/// Fails if reading from `source` fails.
 pub fn sha256_of(mut source: impl Read) -> io::Result<Digest> {
     let mut hasher = Hasher::default();
     let mut buffer = vec![0; 1 << 16];
@@ -51,7 +52,7 @@ pub fn sha256_of(mut source: impl Read) -> io::Result<Digest> {
     }
 }
 
-/// A hash function of a signature scheme.
+/// A hash function used by a signature scheme.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Hash {
     /// SHA-256.
@@ -91,12 +92,12 @@ impl Default for Hasher {
 opaque!(Hasher);
 
 impl Hasher {
-    /// Adds the next piece.
+    /// Feeds more data into the hash.
     pub fn update(&mut self, piece: &[u8]) {
         self.0.update(piece);
     }
 
-    /// Returns the digest of the concatenated pieces.
+    /// Returns the digest of all data supplied so far.
     #[must_use]
     pub fn finish(self) -> Digest {
         to_array(self.0.finish().as_ref())
@@ -112,7 +113,7 @@ pub fn hmac_sha256(key: &[u8], data: &[u8]) -> Digest {
 /// HKDF-SHA256 (RFC 5869) with 32 bytes of output.
 ///
 /// # Errors
-/// Never for these lengths; the provider's interface allows it.
+/// Does not fail for this output length. The `Result` only reflects the crypto provider's interface.
 pub fn hkdf_sha256(ikm: &[u8], salt: &[u8], info: &[u8]) -> Result<[u8; 32]> {
     let mut out = [0; 32];
     hkdf::Salt::new(hkdf::HKDF_SHA256, salt)

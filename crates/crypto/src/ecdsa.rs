@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 
 use crate::{CryptoError, Curve, Digest, PublicKey, Result, pem_file};
 
-/// An ECDSA signing key of the service, a node, or a member.
+/// An ECDSA signing key for the service, a node or a member.
 pub struct SigningKey {
     curve: Curve,
     fixed: EcdsaKeyPair,
@@ -26,20 +26,20 @@ impl fmt::Debug for SigningKey {
 }
 
 impl SigningKey {
-    /// Generates a key.
+    /// Generates a random key.
     ///
     /// # Errors
-    /// If the provider cannot make one.
+    /// Fails if the crypto provider cannot generate a key.
     pub fn generate(curve: Curve) -> Result<Self> {
         let key = EcdsaKeyPair::generate(curve.fixed()).map_err(|_| CryptoError::Randomness)?;
         let pkcs8 = key.to_pkcs8v1().map_err(|_| CryptoError::Randomness)?;
         Self::from_pkcs8_der(pkcs8.as_ref())
     }
 
-    /// Parses a key from PKCS#8 DER, which names the curve.
+    /// Parses a key from PKCS#8 DER, taking the curve from the encoding.
     ///
     /// # Errors
-    /// [`CryptoError::Key`] if it is not an ECDSA key on P-256, P-384 or P-521.
+    /// Returns [`CryptoError::Key`] if the input is not an ECDSA key on P-256, P-384 or P-521.
     pub fn from_pkcs8_der(pkcs8: &[u8]) -> Result<Self> {
         [Curve::P384, Curve::P256, Curve::P521]
             .into_iter()
@@ -58,7 +58,7 @@ impl SigningKey {
     /// Parses a key from PEM: `PRIVATE KEY` (PKCS#8) or `EC PRIVATE KEY` (SEC 1, RFC 5915).
     ///
     /// # Errors
-    /// [`CryptoError::Key`]
+    /// Returns [`CryptoError::Key`] if the input contains no supported private key.
     pub fn from_pem(text: &str) -> Result<Self> {
         let blocks = pem_file::parse_all(text).map_err(|why| CryptoError::key("private key", why))?;
         let block = blocks.iter().find(|block| block.tag().ends_with("PRIVATE KEY"));
@@ -91,7 +91,7 @@ impl SigningKey {
     /// Returns the key as PKCS#8 DER.
     ///
     /// # Errors
-    /// If the provider cannot encode it.
+    /// Fails if the crypto provider cannot encode the key.
     pub fn to_pkcs8_der(&self) -> Result<Zeroizing<Vec<u8>>> {
         let document = self
             .fixed
@@ -103,16 +103,16 @@ impl SigningKey {
     /// Returns the key as PEM (`PRIVATE KEY`).
     ///
     /// # Errors
-    /// As [`Self::to_pkcs8_der`].
+    /// Fails in the same cases as [`Self::to_pkcs8_der`].
     pub fn to_pem(&self) -> Result<Zeroizing<String>> {
         let block = pem::Pem::new("PRIVATE KEY", self.to_pkcs8_der()?.to_vec());
         Ok(Zeroizing::new(crate::pem_file::encode_pem(&block)))
     }
 
-    /// Returns the key as SEC 1 DER, the contents of OpenSSL's `EC PRIVATE KEY`.
+    /// Returns the key as SEC 1 DER, the contents of OpenSSL's `EC PRIVATE KEY` block.
     ///
     /// # Errors
-    /// If the provider cannot encode it.
+    /// Fails if the crypto provider cannot encode the key.
     pub fn to_sec1_der(&self) -> Result<Zeroizing<Vec<u8>>> {
         let key: EcPrivateKeyRfc5915Der<'_> = aws_lc_rs::encoding::AsDer::as_der(&self.fixed.private_key())
             .map_err(|_| CryptoError::key("private key", "encoding"))?;
@@ -125,16 +125,16 @@ impl SigningKey {
         &self.public
     }
 
-    /// Returns the curve of the key.
+    /// Returns the key's curve.
     #[must_use]
     pub fn curve(&self) -> Curve {
         self.curve
     }
 
-    /// Signs a message with the hash of the curve; the signature is r ‖ s of fixed length, as in COSE.
+    /// Signs a message using the curve's hash function. Returns a fixed-length r ‖ s signature, as used in COSE.
     ///
     /// # Errors
-    /// If the provider fails.
+    /// Fails if the crypto provider fails to sign.
     pub fn sign(&self, message: &[u8]) -> Result<Vec<u8>> {
         let signed = self.fixed.sign(&SystemRandom::new(), message);
         signed
@@ -142,10 +142,10 @@ impl SigningKey {
             .map_err(|_| CryptoError::Signing)
     }
 
-    /// Signs a 32-byte digest without hashing it again; the signature is ASN.1 DER, as in CCF's ledger signatures.
+    /// Signs a 32-byte digest without hashing it again. Returns an ASN.1 DER signature, as used in CCF ledgers.
     ///
     /// # Errors
-    /// If the provider fails.
+    /// Fails if the crypto provider fails to sign.
     pub fn sign_digest_der(&self, root: &Digest) -> Result<Vec<u8>> {
         let signed = self.der.sign_digest(&self.curve.prehashed(root)?);
         signed
@@ -153,10 +153,10 @@ impl SigningKey {
             .map_err(|_| CryptoError::Signing)
     }
 
-    /// Returns the private scalar, big-endian. Tests use it to search memory and files for copies of the key.
+    /// Returns the private scalar as big-endian bytes. Tests use it to search memory and files for copies of the key.
     ///
     /// # Errors
-    /// If the provider cannot encode it.
+    /// Fails if the crypto provider cannot encode the scalar.
     pub fn scalar(&self) -> Result<Zeroizing<Vec<u8>>> {
         let key = self.fixed.private_key();
         let scalar = AsBigEndian::<aws_lc_rs::encoding::EcPrivateKeyBin<'_>>::as_be_bytes(&key);

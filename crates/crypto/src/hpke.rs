@@ -1,7 +1,8 @@
-//! Hybrid public key encryption (RFC 9180) to the ECDSA keys of members.
+//! Hybrid Public Key Encryption (HPKE, RFC 9180) to members' ECDSA keys.
 //!
-//! Base mode, one message for each encapsulated key: DHKEM of the curve, HKDF-SHA256, AES-256-GCM. The key schedule is
-//! separated by domain from signatures of the same key, which never sign the output of a key agreement.
+//! Uses base mode with one message per encapsulated key. The cipher suite is the DHKEM for the key's curve, HKDF-SHA256
+//! and AES-256-GCM. The key schedule is domain-separated from signatures made with the same key, which never sign the
+//! output of a key agreement.
 
 use aws_lc_rs::{
     agreement::{self, Algorithm, ECDH_P256, ECDH_P384, ECDH_P521, PrivateKey, UnparsedPublicKey},
@@ -15,14 +16,14 @@ const VERSION: &[u8] = b"HPKE-v1";
 const TAG: usize = 16;
 /// Base mode, without a pre-shared key.
 const BASE: u8 = 0;
-/// Identifiers of HKDF-SHA256 and AES-256-GCM.
+/// The HPKE algorithm IDs for HKDF-SHA256 and AES-256-GCM.
 const KDF_AND_AEAD: [u8; 4] = [0, 1, 0, 2];
 
-/// Encrypts to a public key. `info` binds the message to its purpose: only a call with the same value decrypts it. The
-/// result is the encapsulated key, the ciphertext and its tag.
+/// Encrypts `plain` to a public key, and returns the encapsulated key followed by the ciphertext and tag. `info` binds
+/// the message to its purpose: decryption requires the same value.
 ///
 /// # Errors
-/// [`CryptoError::Encryption`] if the provider fails.
+/// Returns [`CryptoError::Encryption`] if the crypto provider fails.
 pub fn seal(recipient: &PublicKey, info: &[u8], plain: &[u8]) -> Result<Vec<u8>> {
     let kem = Kem::of(recipient.curve());
     let ephemeral = PrivateKey::generate(kem.agreement).map_err(|_| CryptoError::Encryption)?;
@@ -40,7 +41,7 @@ pub fn seal(recipient: &PublicKey, info: &[u8], plain: &[u8]) -> Result<Vec<u8>>
 /// Decrypts the output of [`seal`].
 ///
 /// # Errors
-/// [`CryptoError::Decryption`] for another key or `info`, or modified data.
+/// Returns [`CryptoError::Decryption`] if the key or `info` is wrong, or the data was modified.
 pub fn open(recipient: &SigningKey, info: &[u8], sealed: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
     open_with(recipient.public(), info, sealed, |peer| {
         let kem = Kem::of(recipient.curve());
@@ -50,11 +51,11 @@ pub fn open(recipient: &SigningKey, info: &[u8], sealed: &[u8]) -> Result<Zeroiz
     })
 }
 
-/// Decrypts the output of [`seal`] with a private key that is elsewhere. `agree` derives the shared secret of that key and
-/// its argument (ECDH): the x coordinate, as long as the order of the curve.
+/// Decrypts the output of [`seal`] with an externally held private key. The `agree` callback must perform ECDH between
+/// that key and its argument, and return the x coordinate padded to the length of the curve's order.
 ///
 /// # Errors
-/// As [`open`], and those of `agree`.
+/// Fails in the same cases as [`open`], and propagates errors from `agree`.
 pub fn open_with<E: From<CryptoError>>(
     recipient: &PublicKey,
     info: &[u8],
@@ -77,7 +78,7 @@ pub fn open_with<E: From<CryptoError>>(
     Ok(plain)
 }
 
-/// Key encapsulation mechanism of a curve.
+/// The key encapsulation mechanism (KEM) parameters for a curve.
 struct Kem {
     id: [u8; 2],
     agreement: &'static Algorithm,
@@ -101,13 +102,14 @@ impl Kem {
         }
     }
 
-    /// Derives the shared secret of a private key and the point of a public one.
+    /// Performs ECDH between a private key and the peer's public point.
     fn agree(&self, own: &PrivateKey, peer: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
         let peer = UnparsedPublicKey::new(self.agreement, peer);
         agreement::agree(own, peer, (), |secret| Ok(Zeroizing::new(secret.to_vec()))).ok()
     }
 
-    /// Returns key and IV of the only message. `parties` are the points of the ephemeral key and of the recipient.
+    /// Runs the HPKE key schedule and returns the key and IV for the single message. `parties` holds the ephemeral
+    /// public point and the recipient's public point.
     fn schedule(&self, secret: &[u8], parties: [&[u8]; 2], info: &[u8]) -> Option<(AesKey, [u8; 12])> {
         let suite = [b"KEM", &self.id[..]].concat();
         let extracted = extract(self.hash, b"", &suite, b"eae_prk", secret);
@@ -171,7 +173,7 @@ mod tests {
         }
     }
 
-    /// Encrypted with pyhpke 0.6, with HKDF-SHA256 and AES-256-GCM.
+    /// The test vectors were encrypted by pyhpke 0.6, using HKDF-SHA256 and AES-256-GCM.
     #[test]
     fn messages_of_another_implementation_are_decrypted() {
         for (key, sealed) in [P256, P384, P521] {

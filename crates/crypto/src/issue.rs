@@ -1,7 +1,7 @@
-//! Creation of certificates for the service, its nodes and members.
+//! Issues certificates for the service, its nodes and members.
 //!
-//! They match CCF's: 16-byte random serial numbers; the service is a CA with path length 1; `not_after` is `not_before`
-//! plus the number of days, minus one second.
+//! The certificates follow CCF's conventions. Serial numbers are 16 random bytes, the service is a CA with path length
+//! 1, and `not_after` is `not_before` plus the number of days, minus one second.
 
 mod authority;
 mod request;
@@ -23,18 +23,18 @@ pub use authority::{
 pub use request::{endorse_request, requested_key, signing_request};
 pub use subject::Validity;
 
-/// Creates the self-signed certificate of a service, which endorses its nodes.
+/// Creates the self-signed service certificate, which is the CA for the service's nodes.
 ///
 /// # Errors
-/// [`CryptoError::Certificate`] for a subject or date that X.509 cannot express.
+/// Returns [`CryptoError::Certificate`] if the subject or a date cannot be represented in X.509.
 pub fn service_certificate(key: &SigningKey, common_name: &str, validity: Validity) -> Result<Certificate> {
     of_service(key, subject::of_common_name(common_name)?, validity)
 }
 
-/// Renews the self-signed certificate of a service: same key and subject, new validity.
+/// Renews the self-signed service certificate with the same key and subject and a new validity period.
 ///
 /// # Errors
-/// [`CryptoError::Certificate`] if `current` is not for this key, or for a date that X.509 cannot express.
+/// Returns [`CryptoError::Certificate`] if `current` does not match `key`, or a date cannot be represented in X.509.
 pub fn renew_service_certificate(key: &SigningKey, current: &Certificate, validity: Validity) -> Result<Certificate> {
     check_owner(key, current)?;
     let renewed = of_service(key, subject_of(current)?, validity)?;
@@ -47,7 +47,6 @@ pub fn renew_service_certificate(key: &SigningKey, current: &Certificate, validi
     )))
 }
 
-/// Checks that a certificate is for this key.
 fn check_owner(key: &SigningKey, certificate: &Certificate) -> Result<()> {
     if certificate.public_key()? == *key.public() {
         return Ok(());
@@ -61,7 +60,7 @@ fn of_service(key: &SigningKey, name: DistinguishedName, validity: Validity) -> 
     finish(service_params(name, validity)?.self_signed(&key_pair(key)?))
 }
 
-/// Returns the parameters of a certificate for the key of a service, which issues the certificates of its nodes.
+/// Returns the certificate parameters for a service key, which acts as the CA for node certificates.
 fn service_params(name: DistinguishedName, validity: Validity) -> Result<CertificateParams> {
     let mut params = params(name, validity)?;
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
@@ -69,10 +68,10 @@ fn service_params(name: DistinguishedName, validity: Validity) -> Result<Certifi
     Ok(params)
 }
 
-/// Creates a self-signed certificate of a node (before its endorsement) or a member.
+/// Creates a self-signed certificate for a member, or for a node that the service has not endorsed yet.
 ///
 /// # Errors
-/// As [`service_certificate`].
+/// Fails in the same cases as [`service_certificate`].
 pub fn self_signed(key: &SigningKey, common_name: &str, names: &[String], validity: Validity) -> Result<Certificate> {
     let mut params = params(distinguished_name(common_name), validity)?;
     params.subject_alt_names = subject_alt_names(names)?;
@@ -80,11 +79,11 @@ pub fn self_signed(key: &SigningKey, common_name: &str, names: &[String], validi
     finish(params.self_signed(&key_pair(key)?))
 }
 
-/// Creates the certificate of a node's key, endorsed by the service. `names` have the form `iPAddress:127.0.0.1` or
+/// Creates a node certificate signed by the service. Each entry in `names` has the form `iPAddress:127.0.0.1` or
 /// `dNSName:localhost`.
 ///
 /// # Errors
-/// As [`service_certificate`].
+/// Fails in the same cases as [`service_certificate`].
 pub fn node_certificate(
     node: &PublicKey,
     common_name: &str,
@@ -98,11 +97,11 @@ pub fn node_certificate(
     endorse(node, name, names, validity, service, service_certificate)
 }
 
-/// Creates the certificate with which a node signs statements: its own without the alternative names. Verifiers of did:x509 refuse
-/// certificates with IP addresses.
+/// Creates the certificate that a node uses to sign statements. It matches the node certificate but omits the subject
+/// alternative names, because did:x509 verifiers reject certificates with IP addresses.
 ///
 /// # Errors
-/// As [`service_certificate`].
+/// Fails in the same cases as [`service_certificate`].
 pub fn statement_certificate(
     node: &Certificate,
     service: &SigningKey,
@@ -139,10 +138,10 @@ fn endorse(
     signed_by(service, service_certificate, &params, key.spki_der())
 }
 
-/// Issues the certificate of a key (SubjectPublicKeyInfo DER).
+/// Issues a certificate for the public key in `spki_der` (SubjectPublicKeyInfo DER).
 ///
 /// # Errors
-/// [`CryptoError::Certificate`] if the certificate of the issuer is not for its key.
+/// Returns [`CryptoError::Certificate`] if the issuer's certificate does not match the issuer's key.
 fn signed_by(
     issuer: &SigningKey,
     certificate: &Certificate,
@@ -174,7 +173,8 @@ fn params(name: DistinguishedName, validity: Validity) -> Result<CertificatePara
     Ok(params)
 }
 
-/// Returns a subject for a name of any length: nodes and members keep theirs, which earlier versions accepted.
+/// Builds a subject without limiting the common name's length, so that nodes and members can keep names that older cgs
+/// versions accepted.
 fn distinguished_name(common_name: &str) -> DistinguishedName {
     let mut name = DistinguishedName::new();
     name.push(
@@ -217,12 +217,11 @@ fn failed(why: impl ToString) -> CryptoError {
     CryptoError::Certificate(why.to_string())
 }
 
-/// Creates a certificate that serves only as a container for a public key of any kind. It carries no endorsement: the
-/// signing key is discarded immediately. Some consumers accept keys in certificates only (`x5c` of JSON Web Keys, RFC
-/// 7517 section 4.7).
+/// Wraps a public key of any type in a certificate, for consumers that accept keys only in that form (`x5c` in JSON Web
+/// Keys, RFC 7517 section 4.7). The certificate endorses nothing, because its signing key is discarded immediately.
 ///
 /// # Errors
-/// [`crate::CryptoError::Certificate`] for a key that X.509 cannot express.
+/// Returns [`crate::CryptoError::Certificate`] if the key cannot be represented in X.509.
 pub fn carrier(spki_der: &[u8], common_name: &str, validity: Validity) -> Result<Certificate> {
     let key = SigningKey::generate(Curve::P256)?;
     let signer = service_certificate(&key, common_name, validity)?;
@@ -231,9 +230,9 @@ pub fn carrier(spki_der: &[u8], common_name: &str, validity: Validity) -> Result
     signed_by(&key, &signer, &params, spki_der)
 }
 
-// Subjects of other certificates, encoded exactly as they are.
+// Helpers that copy a certificate's subject without changing its encoding.
 
-/// Returns the subject, attribute by attribute.
+/// Copies a certificate's subject, attribute by attribute.
 fn subject_of(certificate: &Certificate) -> Result<DistinguishedName> {
     let (_, parsed) = x509_parser::parse_x509_certificate(certificate.der()).map_err(failed)?;
     let mut name = DistinguishedName::new();
@@ -244,7 +243,7 @@ fn subject_of(certificate: &Certificate) -> Result<DistinguishedName> {
     Ok(name)
 }
 
-/// Returns the raw bytes of the subject, by which verifiers match issuers and subjects.
+/// Returns the subject's raw bytes, which verifiers compare when matching an issuer to a subject.
 fn raw_subject(certificate: &Certificate) -> Result<Vec<u8>> {
     let (_, parsed) = x509_parser::parse_x509_certificate(certificate.der()).map_err(failed)?;
     Ok(parsed.subject().as_raw().to_vec())
@@ -259,14 +258,13 @@ fn attribute_value(attribute: &AttributeTypeAndValue<'_>) -> Result<DnValue> {
     }
 }
 
-// Certificates for keys that sign elsewhere, for example in a token.
+// Certificates for externally held keys, such as keys in a hardware token.
 
-/// Creates the self-signed certificate of a member. `sign` returns the signature r ‖ s of its argument, with the hash of the
-/// curve, or `None` if it fails.
+/// Creates a self-signed member certificate with an external signer. The `sign` callback must sign its argument using
+/// the curve's hash function and return r ‖ s, or `None` on failure.
 ///
 /// # Errors
-/// [`CryptoError::Certificate`] if `sign` fails, and for a subject or date that X.509 cannot
-/// express.
+/// Returns [`CryptoError::Certificate`] if `sign` fails, or the subject or a date cannot be represented in X.509.
 pub fn self_signed_by(
     key: &PublicKey,
     common_name: &str,
@@ -276,11 +274,13 @@ pub fn self_signed_by(
     member_certificate(key, common_name, None, validity, sign)
 }
 
-/// Creates the self-signed certificate of a member. A later certificate names the id of its member, the digest of the first one,
-/// as an alternative name (`ni:///sha-256;…`, RFC 6920). Only tools of the member read it: the service does not believe it.
+/// Creates a self-signed member certificate.
+///
+/// A renewed certificate carries `member_id`, the digest of the member's first certificate, as a subject alternative
+/// name (`ni:///sha-256;…`, RFC 6920). Only the member's own tools read this name. The service does not trust it.
 ///
 /// # Errors
-/// As [`self_signed_by`], and for an id that is not 64 hexadecimal digits.
+/// Fails in the same cases as [`self_signed_by`], or if `member_id` is not 64 hexadecimal digits.
 pub fn member_certificate(
     key: &PublicKey,
     common_name: &str,
@@ -390,7 +390,7 @@ mod tests {
         );
     }
 
-    /// Returns the object identifiers of the extensions, in order.
+    /// Returns the OIDs of the certificate's extensions, in order.
     fn extensions(certificate: &Certificate) -> Vec<String> {
         let (_, parsed) = x509_parser::parse_x509_certificate(certificate.der()).unwrap();
         assert_eq!(
@@ -415,7 +415,7 @@ mod tests {
                 .to_string()
         };
         let block = pem::parse(&request).unwrap();
-        // The request is a sequence of the signed part, the algorithm and the signature; lengths take three bytes each.
+        // A CSR is a sequence of the signed part, the algorithm and the signature. Each length takes three bytes.
         let signed = 4..block.contents().len() - 120;
         let signature = block.contents().len() - 90..block.contents().len();
         for at in signed.chain(signature) {

@@ -1,5 +1,5 @@
-//! Encryption to the session key of a pod: JSON Web Encryption (RFC 7516) in its flattened JSON serialization, with the
-//! algorithms that the clients of a key broker know.
+//! Encrypts data to a pod's session key, using the flattened JSON serialisation of JSON Web Encryption (RFC 7516) and
+//! the algorithms that key broker clients support.
 
 use aws_lc_rs::{
     agreement::{self, Algorithm, ECDH_P256, ECDH_P384, ECDH_P521, PrivateKey, UnparsedPublicKey},
@@ -23,22 +23,23 @@ const RSA: &str = "RSA-OAEP-256";
 /// Content encryption: AES-256-GCM (RFC 7518 section 5.3).
 const CONTENT: &str = "A256GCM";
 
-/// The public key of a recipient.
+/// The public key to which a JWE is encrypted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JweRecipient(RecipientKey);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum RecipientKey {
     Ec(PublicKey),
-    /// In PEM.
+    /// A PEM-encoded RSA public key.
     Rsa(String),
 }
 
 impl JweRecipient {
-    /// Reads a JSON Web Key (RFC 7517), whose `alg` is `ECDH-ES+A256KW` or `RSA-OAEP-256`.
+    /// Parses a JSON Web Key (RFC 7517) whose `alg` is `ECDH-ES+A256KW` or `RSA-OAEP-256`.
     ///
     /// # Errors
-    /// [`CryptoError::Key`] for another algorithm, a missing or malformed member, and a key that cannot encrypt.
+    /// Returns [`CryptoError::Key`] if the algorithm is unsupported, a field is missing or malformed, or the key cannot
+    /// be used for encryption.
     pub fn from_jwk(jwk: &Value) -> Result<Self> {
         let text = |name| jwk::text(jwk, name).map_err(refused);
         let (kind, algorithm) = (text("kty")?, text("alg")?);
@@ -56,11 +57,13 @@ impl JweRecipient {
         Ok(Self(RecipientKey::Rsa(pem)))
     }
 
-    /// Encrypts data, and returns the JSON text. The protected header has the order in which the client of Confidential
-    /// Containers writes it again before it decrypts: `alg`, `enc`, `epk`, and inside the last one `crv`, `kty`, `x`, `y`.
+    /// Encrypts `plain` and returns the JWE as JSON.
+    ///
+    /// The Confidential Containers client re-serialises the protected header before decrypting, so the fields must be
+    /// in the client's order: `alg`, `enc`, `epk`, and within `epk`, `crv`, `kty`, `x`, `y`.
     ///
     /// # Errors
-    /// [`CryptoError::Encryption`] or [`CryptoError::Randomness`] if the provider fails.
+    /// Returns [`CryptoError::Encryption`] or [`CryptoError::Randomness`] if the crypto provider fails.
     pub fn encrypt(&self, plain: &[u8]) -> Result<String> {
         let content_key = Zeroizing::new(random_bytes::<32>()?);
         let (header, encrypted_key) = match &self.0 {
@@ -93,7 +96,7 @@ fn agreement_of(curve: Curve) -> &'static Algorithm {
     }
 }
 
-/// Wraps the content key with one that is agreed with an ephemeral key; returns the header and the wrapped key.
+/// Wraps the content key with a key derived by ephemeral ECDH. Returns the protected header and the wrapped key.
 fn wrap_by_agreement(recipient: &PublicKey, content_key: &[u8; 32]) -> Result<(String, Vec<u8>)> {
     let failed = |_| CryptoError::Encryption;
     let curve = recipient.curve();
@@ -111,8 +114,8 @@ fn wrap_by_agreement(recipient: &PublicKey, content_key: &[u8; 32]) -> Result<(S
     Ok((header, wrapped))
 }
 
-/// Derives the wrapping key from an agreed secret: the only round of the Concat KDF for 256 bits (RFC 7518 section 4.6.2),
-/// without information about the parties.
+/// Derives the 256-bit wrapping key from the ECDH shared secret, using a single round of the Concat KDF with empty
+/// party information (RFC 7518 section 4.6.2).
 fn derive(secret: &[u8]) -> Zeroizing<[u8; 32]> {
     const ROUND: [u8; 4] = 1_u32.to_be_bytes();
     const LENGTH: [u8; 4] = 14_u32.to_be_bytes();
@@ -133,7 +136,7 @@ mod tests {
     use super::*;
     use crate::{SigningKey, wrap::rsa_oaep_decrypt};
 
-    /// Opens a JWE with the private key of its recipient, in PEM.
+    /// Decrypts a JWE with the recipient's PEM private key.
     fn open(jwe: &str, private_pem: &str) -> Result<Vec<u8>> {
         let jwe: Value = serde_json::from_str(jwe).unwrap();
         let part = |name: &str| BASE64_URL_SAFE_NO_PAD.decode(jwe[name].as_str().unwrap()).unwrap();
@@ -174,14 +177,14 @@ mod tests {
         serde_json::from_slice(&std::fs::read(&file).expect(&file)).unwrap()
     }
 
-    /// Returns a public key as clients send it.
+    /// Returns the public key as a JWK, in the form that clients send.
     fn jwk_of(key: &SigningKey) -> Value {
         let mut jwk = Value::Object(key.public().to_jwk());
         jwk["alg"] = ECDH.into();
         jwk
     }
 
-    /// Returns the public key that the client sent, and the answer of the reference server.
+    /// Extracts the client's public key and the reference key broker's response from a recording.
     fn exchange(recording: &Value) -> (Value, String) {
         let exchanges = recording["exchanges"].as_array().unwrap();
         let attested: Value = serde_json::from_str(exchanges[1]["request"]["body"].as_str().unwrap()).unwrap();

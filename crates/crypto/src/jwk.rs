@@ -1,4 +1,4 @@
-//! Public keys as JSON Web Keys (RFC 7517), with the members of RFC 7518 section 6.
+//! Conversion of public keys to and from JSON Web Keys (RFC 7517), using the fields defined in RFC 7518 section 6.
 
 use base64::prelude::*;
 use serde_json::{Map, Value};
@@ -6,27 +6,27 @@ use serde_json::{Map, Value};
 use crate::{CryptoError, Curve, KeyParts, PeerPublicKey, PublicKey, Result};
 
 impl KeyParts {
-    /// Reads an EC or RSA key.
+    /// Parses an EC or RSA JSON Web Key.
     ///
     /// # Errors
-    /// [`CryptoError::Key`] with the member that is missing or malformed.
+    /// Returns [`CryptoError::Key`], identifying the field that is missing or malformed.
     pub fn from_jwk(jwk: &Value) -> Result<Self> {
         read(jwk).map_err(|why| CryptoError::key("JSON Web Key", why))
     }
 }
 
 impl PeerPublicKey {
-    /// Reads an EC or RSA key.
+    /// Parses an EC or RSA JSON Web Key.
     ///
     /// # Errors
-    /// As [`KeyParts::from_jwk`], and for a key of another size.
+    /// Fails in the same cases as [`KeyParts::from_jwk`], or if the key size is unsupported.
     pub fn from_jwk(jwk: &Value) -> Result<Self> {
         Self::from_parts(KeyParts::from_jwk(jwk)?)
     }
 }
 
 impl PublicKey {
-    /// Returns the members of the key, in the order of their names.
+    /// Returns the key's JWK fields, sorted by name.
     #[must_use]
     pub fn to_jwk(&self) -> Map<String, Value> {
         let (x, y) = self.coordinates();
@@ -43,7 +43,7 @@ impl PublicKey {
     }
 }
 
-/// Reads an EC or RSA key. The error names the member that is missing or malformed.
+/// Parses an EC or RSA JSON Web Key. The error identifies the field that is missing or malformed.
 pub(crate) fn read(jwk: &Value) -> Result<KeyParts, String> {
     match text(jwk, "kty")? {
         "EC" => {
@@ -62,14 +62,14 @@ pub(crate) fn read(jwk: &Value) -> Result<KeyParts, String> {
     }
 }
 
-/// Returns a member that is a text.
+/// Returns the JWK field `name`, which must be a string.
 pub(crate) fn text<'a>(jwk: &'a Value, name: &str) -> Result<&'a str, String> {
     let text = jwk.get(name).and_then(Value::as_str);
     text.ok_or_else(|| format!("{name} is missing or is not a string"))
 }
 
 fn number(jwk: &Value, name: &str) -> Result<Vec<u8>, String> {
-    // Padding is forbidden, and some write it. It changes nothing.
+    // JWKs must not use base64 padding, but some producers add it. It does not affect the value, so accept it.
     let digits = text(jwk, name)?.trim_end_matches('=');
     BASE64_URL_SAFE_NO_PAD
         .decode(digits)

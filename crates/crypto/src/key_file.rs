@@ -1,4 +1,4 @@
-//! Parsing of certificate and key files in the formats of common tools, authorities and key vaults.
+//! Parses certificate and key files in the formats used by common tools, certificate authorities and key vaults.
 
 use std::path::Path;
 
@@ -15,19 +15,21 @@ use crate::{
     wrap,
 };
 
-/// Returns the passphrase of a file, or the reason why none is available. Called only for encrypted files.
+/// A callback that returns a file's passphrase, or the reason why none is available. It is called only for encrypted
+/// files.
 pub type AskPassphrase<'a> = &'a dyn Fn() -> Result<Zeroizing<String>, String>;
 
-/// Supported curves of member keys, for error messages.
+/// A description of the curves supported for member keys, for use in error messages.
 pub const SIGNING_CURVES: &str = "members must sign requests with EC keys on P-256, P-384 or P-521";
 
-/// Why a file does not contain the requested certificate or key, with advice. Never contains any part of the file.
+/// Explains why the requested certificate or key could not be read from a file, and how to fix it. The message never
+/// includes the file's contents.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KeyFileError {
-    /// The passphrase does not open the named part: `key` or `file`.
+    /// The passphrase is wrong. The value says what it failed to decrypt: `key` or `file`.
     #[error("wrong passphrase for this {0}")]
     Passphrase(&'static str),
-    /// The content is another one.
+    /// The file is malformed or does not contain what was requested.
     #[error("{0}")]
     Content(String),
 }
@@ -40,7 +42,7 @@ impl From<CryptoError> for KeyFileError {
 
 type Result<T, E = KeyFileError> = std::result::Result<T, E>;
 
-/// The PEM label of an RSA key in PKCS#1.
+/// The PEM label for a PKCS#1 RSA key.
 const RSA_LABEL: &str = "RSA PRIVATE KEY";
 
 /// The certificates and keys in a file: PEM, DER, PKCS#7 or PKCS#12.
@@ -51,7 +53,7 @@ pub struct KeyFile {
     public_keys: Vec<Vec<u8>>,
     private_keys: Vec<PrivateKey>,
     has_request: bool,
-    /// For a PKCS#7 file, its encoding as OpenSSL calls it.
+    /// For a PKCS#7 file, OpenSSL's name for the file's encoding.
     pkcs7: Option<&'static str>,
 }
 
@@ -71,11 +73,11 @@ enum PrivateKey {
     Pkcs1(Zeroizing<Vec<u8>>),
     /// Encrypted PKCS#8.
     Sealed(Zeroizing<Vec<u8>>),
-    /// An unsupported format: its name and the conversion command.
+    /// A key in an unsupported format. The message gives the format's name and a conversion command.
     Other(String),
 }
 
-/// Shell-quoted names of a file and of its converted copy.
+/// Shell-quoted input and output paths for the conversion commands that error messages suggest.
 #[derive(Clone)]
 struct FileNames {
     from: String,
@@ -83,7 +85,8 @@ struct FileNames {
 }
 
 impl FileNames {
-    /// Uses the extension `new.pem`, since an existing `ada.pem` beside `ada.pfx` must not be overwritten.
+    /// The output path uses the extension `new.pem`, so that converting `ada.pfx` does not overwrite an existing
+    /// `ada.pem`.
     fn of(path: &Path) -> Self {
         Self {
             from: shell_path(path),
@@ -100,18 +103,19 @@ impl FileNames {
     }
 }
 
-/// Quotes a text as a single word of a shell, for commands that users copy into a terminal.
+/// Quotes a string as a single shell word, for commands that users copy into a terminal.
 #[must_use]
 pub fn shell_word(text: &str) -> String {
     let is_plain = |c: char| c.is_alphanumeric() || "_@%+=:,./-".contains(c);
-    // Some shells replace `=cat` by the path of a program.
+    // Some shells expand a word such as `=cat` to the program's path.
     if !text.is_empty() && !text.starts_with('=') && text.chars().all(is_plain) {
         return text.to_owned();
     }
     format!("'{}'", text.replace('\'', r"'\''"))
 }
 
-/// As [`shell_word`], for a path. Programs take one that begins with a dash for an option, and `-` alone for a stream.
+/// Like [`shell_word`], but for a path. A path that starts with a dash is prefixed with `./` so that programs do not
+/// mistake it for an option. A lone `-` denotes a standard stream and is left unchanged.
 #[must_use]
 pub fn shell_path(path: &Path) -> String {
     let text = path.display().to_string();
@@ -123,10 +127,10 @@ pub fn shell_path(path: &Path) -> String {
 }
 
 impl KeyFile {
-    /// Parses a file. `path` is only used in error messages.
+    /// Parses a key file from `bytes`. `path` is only used in error messages.
     ///
     /// # Errors
-    /// For an unknown format, a damaged file, or an encrypted one without a passphrase.
+    /// Fails if the format is unknown, the file is damaged, or the file is encrypted and no passphrase is available.
     pub fn read(path: &Path, bytes: &[u8], passphrase: AskPassphrase<'_>) -> Result<Self> {
         let mut file = Self {
             names: FileNames::of(path),
@@ -143,7 +147,7 @@ impl KeyFile {
                 let joined: Zeroizing<String> = Zeroizing::new(text.split_whitespace().collect());
                 let decoded = base64::Engine::decode(&crate::pem_file::BASE64, joined.as_bytes()).map(Zeroizing::new);
                 let decoded = decoded.unwrap_or_default();
-                // Kubernetes secrets are PEM in base64.
+                // Kubernetes secrets contain base64-encoded PEM.
                 match pem_file::text(&decoded) {
                     Some(pem) if pem.contains("-----BEGIN ") => file.take_pem(&pem)?,
                     _ => file.take_der(&decoded, passphrase)?,
@@ -166,7 +170,7 @@ impl KeyFile {
         match block.label.as_str() {
             "CERTIFICATE" | "X509 CERTIFICATE" => self.certificates.push(Certificate::from_der(&block.contents)?),
             "TRUSTED CERTIFICATE" => {
-                // OpenSSL appends the trusted uses to the certificate.
+                // Strip the trust settings that OpenSSL appends to the certificate.
                 let mut rest = Der(&block.contents);
                 rest.any();
                 let length = block.contents.len() - rest.0.len();
@@ -236,7 +240,7 @@ impl KeyFile {
     }
 
     fn take_pkcs12(&mut self, bytes: &[u8], passphrase: AskPassphrase<'_>) -> Result<()> {
-        // Key vaults export without a passphrase.
+        // Try an empty passphrase first, because key vaults export files without one.
         let opened = match containers::pkcs12(bytes, "") {
             Err(DecryptError::Passphrase) => containers::pkcs12(bytes, &ask(passphrase)?),
             opened => opened,
@@ -263,16 +267,16 @@ impl KeyFile {
         &self.certificates
     }
 
-    /// Returns whether the file also has a private key, which must not be published with the certificates.
+    /// Returns whether the file contains a private key, which must not be published with the certificates.
     #[must_use]
     pub fn has_private_key(&self) -> bool {
         !self.private_keys.is_empty()
     }
 
-    /// Returns the end-entity certificate: if the file contains a chain, the one that issued none of the others.
+    /// Returns the end-entity certificate. In a chain, this is the certificate that issued none of the others.
     ///
     /// # Errors
-    /// If there is none, or the choice is ambiguous.
+    /// Fails if the file contains no certificate or several end-entity certificates.
     pub fn certificate(&self) -> Result<&Certificate> {
         let issued_another = |issuer: &Certificate| {
             self.certificates
@@ -311,13 +315,13 @@ impl KeyFile {
     /// Returns [`Self::certificate`] if its key can sign member requests.
     ///
     /// # Errors
-    /// As [`Self::certificate`], or an unsupported kind of key.
+    /// Fails in the same cases as [`Self::certificate`], or if the key type is unsupported.
     pub fn member_certificate(&self) -> Result<&Certificate> {
         let certificate = self.certificate()?;
         check_member_key(certificate).map(|()| certificate)
     }
 
-    /// Returns the certificate for a key.
+    /// Returns the certificate that matches `key`, if any.
     #[must_use]
     pub fn certificate_for(&self, key: &PublicKey) -> Option<&Certificate> {
         self.certificates
@@ -325,10 +329,11 @@ impl KeyFile {
             .find(|certificate| certificate.spki_der() == key.spki_der())
     }
 
-    /// Returns the signing key of a member.
+    /// Returns the member signing key in this file.
     ///
     /// # Errors
-    /// If there is none, it is of another kind, or it is encrypted and no passphrase is available.
+    /// Fails if the file contains no private key, the key type is unsupported, or the key is encrypted and no
+    /// passphrase is available.
     pub fn signing_key(&self, passphrase: AskPassphrase<'_>) -> Result<SigningKey> {
         let mut why = KeyFileError::Content(format!(
             "expected a private key, but the file contains {}",
@@ -343,10 +348,10 @@ impl KeyFile {
         Err(why)
     }
 
-    /// Returns the RSA private key that decrypts a recovery share, as PEM.
+    /// Returns the PEM-encoded RSA private key for decrypting a recovery share.
     ///
     /// # Errors
-    /// If there is none, or it is encrypted and no passphrase is available.
+    /// Fails if the file contains no RSA private key, or the key is encrypted and no passphrase is available.
     pub fn decryption_key(&self, passphrase: AskPassphrase<'_>) -> Result<Zeroizing<String>> {
         let mut why = KeyFileError::Content(format!(
             "expected an RSA private key, but the file contains {}",
@@ -372,11 +377,11 @@ impl KeyFile {
         Err(why)
     }
 
-    /// Returns an RSA public key to which recovery shares can be encrypted, as PEM: a public key of the file, or that
-    /// of a certificate.
+    /// Returns a PEM-encoded RSA public key for encrypting recovery shares, taken from either a public key or a
+    /// certificate in the file.
     ///
     /// # Errors
-    /// If there is none, or it is of another kind or size.
+    /// Fails if the file contains no public key, or the key's type or size is unsupported.
     pub fn encryption_key(&self) -> Result<String> {
         let certified = self.certificates.iter().map(Certificate::spki_der);
         let mut keys = self.public_keys.iter().map(Vec::as_slice).chain(certified).peekable();
@@ -407,8 +412,8 @@ impl KeyFile {
         })
     }
 
-    /// Returns the public keys (SubjectPublicKeyInfo DER) that belong to the private keys of the file. Encrypted keys, and those of other
-    /// kinds than EC and RSA, are left out.
+    /// Derives the public key (SubjectPublicKeyInfo DER) for each private key in the file. Encrypted keys and key types
+    /// other than EC and RSA are skipped.
     #[must_use]
     pub fn derived_public_keys(&self) -> Vec<Vec<u8>> {
         let of_ec = |key: Result<SigningKey>| key.ok().map(|key| key.public().spki_der().to_vec());
@@ -422,7 +427,7 @@ impl KeyFile {
         self.private_keys.iter().filter_map(derived).collect()
     }
 
-    /// Describes the contents of the file in an error message.
+    /// Describes the file's contents for an error message.
     fn holds(&self) -> &'static str {
         match (
             self.certificates.is_empty(),
@@ -464,10 +469,10 @@ fn pem_of(label: &str, der: &[u8]) -> Zeroizing<String> {
     Zeroizing::new(encode_pem(&pem::Pem::new(label, der)))
 }
 
-/// Checks that the key of a certificate can sign member requests.
+/// Checks that a certificate's key can sign member requests.
 ///
 /// # Errors
-/// FileNames the kind of the key, and the supported ones.
+/// For an unsupported key, returns an error that gives the key's type and lists the supported types.
 pub fn check_member_key(certificate: &Certificate) -> Result<()> {
     let Err(why) = certificate.public_key().and_then(|key| key.check_point()) else {
         return Ok(());
@@ -483,7 +488,7 @@ pub fn check_member_key(certificate: &Certificate) -> Result<()> {
     )))
 }
 
-/// Returns whether the issuer name of a certificate is the subject of another one. No signature is checked.
+/// Returns whether `certificate`'s issuer name equals `issuer`'s subject. The signature is not checked.
 fn names_issuer(certificate: &Certificate, issuer: &Certificate) -> bool {
     let parse = |certificate: &Certificate| -> Option<(Vec<u8>, Vec<u8>)> {
         let (_, parsed) = X509Certificate::from_der(certificate.der()).ok()?;

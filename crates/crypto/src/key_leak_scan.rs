@@ -1,7 +1,7 @@
-//! Detection of private keys in public data: texts, JSON and the records of a ledger.
+//! Detects private keys in public data, such as plain text, JSON and ledger records.
 //!
-//! Only complete keys count, not mentions of keys: a contract may contain `-----BEGIN PRIVATE KEY-----`, or a key with
-//! its middle part omitted. Results name the location and the format of a key and never contain any part of it.
+//! Only actual key material is reported, so a contract can mention `-----BEGIN PRIVATE KEY-----` or include an example
+//! key with its middle omitted. Results give a key's location and format, and never contain any part of the key.
 
 use std::{
     collections::BTreeSet,
@@ -21,19 +21,20 @@ use crate::{
     pem_file::BASE64,
 };
 
-/// `-----BEGIN` in base64: Kubernetes and CI systems store PEM in this form.
+/// `-----BEGIN` encoded in base64. Kubernetes and CI systems store PEM in this form.
 const BEGIN_IN_BASE64: &str = "LS0tLS1CRUdJTi";
-/// Formats of keys of age.
+/// Format names reported for age keys.
 const AGE_FORM: &str = "age";
 const ENCODED_AGE_FORM: &str = "age in base64";
-/// First characters of a private key of age. Such a key decrypts data.
+/// Prefix of an age private key, the kind of key that decrypts data.
 const AGE_KEY: &str = "AGE-SECRET-KEY-";
-/// The same in base64, and the first comments of the key files of `age-keygen` and `cgs data keygen`.
+/// Base64-encoded prefixes of an age private key, and of the comments that start key files written by `age-keygen` and
+/// `cgs data keygen`.
 const AGE_IN_BASE64: [&str; 3] = ["QUdFLVNFQ1JFVC1LRVkt", "IyBjcmVhdGVk", "IyBwdWJsaWMga2V5"];
-/// First characters of a signed request (COSE_Sign1 with its tag) in base64, as the ledger stores it.
+/// Prefix of a base64-encoded signed request (tagged COSE_Sign1), as stored in the ledger.
 const SIGNED_IN_BASE64: &str = "0oR";
-/// Markers, one of which occurs in every text in which [`ExposedKey`] finds a key: labels, and object identifiers in
-/// base64 at each of the three alignments. Public keys contain the latter, too.
+/// Substrings used as a prefilter: any string in which [`ExposedKey`] can find a key contains at least one. They are
+/// labels, plus base64-encoded OIDs at each of the three alignments. The OIDs also occur in public keys.
 const KEY_MARKERS: [&str; 17] = [
     "PRIVATE KEY",
     AGE_KEY,
@@ -53,24 +54,25 @@ const KEY_MARKERS: [&str; 17] = [
     "MHcCAQ",
     "AgEBBD",
 ];
-/// Length from which a run of base64 characters counts as key material. The shortest key, Ed25519, has 64 in one line.
+/// Minimum length at which a run of base64 characters counts as key material. The shortest key type, Ed25519, is a
+/// single line of 64 characters.
 const MIN_KEY_RUN: usize = 32;
-/// Number of distinct characters in such a run: `xxxx…` is a placeholder, not a key.
+/// Minimum number of distinct characters in key material, so that placeholders such as `xxxx…` are ignored.
 const MIN_DISTINCT: usize = 10;
-/// Private members of a JSON Web Key (RFC 7518 section 6).
+/// JSON Web Key fields that hold private key material (RFC 7518 section 6).
 const SECRET_MEMBERS: [&str; 8] = ["d", "p", "q", "dp", "dq", "qi", "oth", "k"];
-/// Maximum nesting of encodings.
+/// Maximum number of nested encoding layers to search.
 const MAX_NESTING: u8 = 4;
 /// Maximum length of a reported location, in bytes.
 const MAX_LOCATION_BYTES: usize = 200;
 
-/// A private key in public data.
+/// The location and format of a private key found in public data.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ExposedKey {
-    /// Location in a JSON document, for example `actions[0].args.cert`; empty for the document itself.
+    /// The key's path in a JSON document, such as `actions[0].args.cert`. Empty if the key is at the top level.
     pub place: String,
-    /// Format of the key, for example `PEM`.
+    /// The key's format, such as `PEM`.
     pub form: &'static str,
 }
 
@@ -84,7 +86,7 @@ impl fmt::Display for ExposedKey {
 }
 
 impl ExposedKey {
-    /// Returns the first private key in some bytes, which may be JSON, other text, or a key file.
+    /// Finds the first private key in `bytes`, which can be JSON, plain text or a key file.
     #[must_use]
     pub fn find(bytes: &[u8]) -> Option<Self> {
         Self::in_bytes(bytes, MAX_NESTING)
@@ -96,7 +98,7 @@ impl ExposedKey {
         Self::in_json(value, &mut Vec::new(), MAX_NESTING)
     }
 
-    /// Returns whether the key only decrypts data (age).
+    /// Returns whether this is an age key, which is only used to decrypt data.
     #[must_use]
     pub fn is_of_data(&self) -> bool {
         [AGE_FORM, ENCODED_AGE_FORM].contains(&self.form)
@@ -191,14 +193,14 @@ impl ExposedKey {
     }
 }
 
-/// A step from a JSON value to a nested one.
+/// One segment of a path into a JSON document.
 enum PathStep<'a> {
     Member(&'a str),
     Item(usize),
 }
 
-/// Formats a path as in JavaScript. Member names that are not plain identifiers are replaced, since they may be the
-/// key.
+/// Formats a JSON path in JavaScript syntax. Field names that are not plain identifiers are redacted, because they
+/// could contain the private key.
 fn place(path: &[PathStep<'_>]) -> String {
     let mut place = String::new();
     for step in path {
@@ -218,9 +220,10 @@ fn place(path: &[PathStep<'_>]) -> String {
     place
 }
 
-/// Returns whether the bytes contain any marker. Most data has none, and whole ledgers are searched.
+/// Returns whether `bytes` contains any key marker. This fast prefilter matters because entire ledgers are searched and
+/// most data has no marker.
 fn may_hold_key(bytes: &[u8]) -> bool {
-    // A search for leftmost matches skips text without markers many bytes at a time.
+    // Leftmost match semantics let the search skip many bytes at a time through input without markers.
     static MARKERS: LazyLock<Option<AhoCorasick>> = LazyLock::new(|| {
         let mut builder = AhoCorasick::builder();
         builder.match_kind(MatchKind::LeftmostFirst).build(KEY_MARKERS).ok()
@@ -228,8 +231,8 @@ fn may_hold_key(bytes: &[u8]) -> bool {
     MARKERS.as_ref().is_none_or(|signs| signs.is_match(bytes))
 }
 
-/// Returns whether a text has a PEM block (RFC 7468) of a private key, including truncated blocks and escaped line
-/// breaks.
+/// Returns whether `text` contains a private key PEM block (RFC 7468), even if the block is truncated or its line
+/// breaks are escaped.
 fn has_pem(text: &str) -> bool {
     text.split("-----BEGIN ").skip(1).any(|block| {
         let (label, body) = block.split_once("-----").unwrap_or_default();
@@ -238,7 +241,7 @@ fn has_pem(text: &str) -> bool {
     })
 }
 
-/// Returns whether a text has a private key of age, also a truncated one.
+/// Returns whether `text` contains an age private key, even a truncated key.
 fn has_age_key(text: &str) -> bool {
     text.split(AGE_KEY).skip(1).any(|rest| {
         let run = rest.split(|c: char| !c.is_ascii_alphanumeric() && c != '-').next();
@@ -271,7 +274,7 @@ fn is_secret_jwk(members: &serde_json::Map<String, Value>) -> bool {
         })
 }
 
-/// Returns the format of a private key in DER, or `None` if the bytes are not one.
+/// Returns the format of a DER-encoded private key, or `None` if `bytes` is not a private key.
 pub(crate) fn form_of_der(bytes: &[u8]) -> Option<&'static str> {
     if containers::is_pkcs12(bytes) {
         return Some("PKCS#12");

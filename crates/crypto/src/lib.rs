@@ -1,25 +1,26 @@
-//! Typed keys, certificates, COSE, and encryption of keys and files. No other crate names the provider, aws-lc-rs.
+//! Typed keys, certificates, COSE, and encryption of keys and files. This is the only crate that uses the crypto
+//! provider, aws-lc-rs, directly.
 //!
-//! | For | Start at |
+//! | Task | Start with |
 //! |---|---|
-//! | keys of the service, its nodes and members | [`SigningKey`] and [`PublicKey`], which are ECDSA on a [`Curve`] |
-//! | signatures of tokens and payloads by the service | [`RsaKey`] |
-//! | signatures of others: makers of processors, token issuers | [`PeerPublicKey`] |
-//! | certificates | [`Certificate`], and [`issue`] to create them |
-//! | signed messages (RFC 9052) | [`cose::Sign1`] |
-//! | key files as people have them | [`KeyFile`]; [`ExposedKey`] finds private keys where they must not be |
-//! | encryption with a shared key | [`AesKey`], and [`GcmStream`] for data that do not fit into memory |
-//! | encryption to a key | [`wrap`] for RSA, [`hpke`] for members, [`JweRecipient`] for pods |
-//! | encryption of files | [`age`] for data of members, [`dataset`] for their versions, [`streaming_aead`] for results of clean rooms |
+//! | Service, node and member keys | [`SigningKey`] and [`PublicKey`], which use ECDSA on a [`Curve`] |
+//! | Signing tokens and payloads as the service | [`RsaKey`] |
+//! | Verifying signatures from CPU vendors, token issuers and other external parties | [`PeerPublicKey`] |
+//! | Certificates | [`Certificate`], and [`issue`] to create them |
+//! | Signed messages (RFC 9052) | [`cose::Sign1`] |
+//! | User-supplied key files | [`KeyFile`], and [`ExposedKey`] to detect private keys in public data |
+//! | Symmetric encryption | [`AesKey`], and [`GcmStream`] for data that does not fit in memory |
+//! | Public-key encryption | [`wrap`] for RSA, [`hpke`] for members, [`JweRecipient`] for pods |
+//! | File encryption | [`age`] for members' data, [`dataset`] for data versions, [`streaming_aead`] for clean room results |
 //!
-//! Each module can be read alone, after `curve`, `ecdsa` and `public_key`.
+//! Read `curve`, `ecdsa` and `public_key` first. The other modules can then be read independently.
 //!
-//! Secrets are zeroed on drop, and `Debug` prints `…` in their place. Randomness comes from the operating system; pure
-//! crates receive it as arguments.
+//! Secrets are zeroed on drop, and `Debug` prints `…` in their place. Randomness comes from the operating system. Pure
+//! crates receive random values as arguments instead.
 
 #![warn(missing_docs)]
 
-/// Implements `Debug` with the name of a type alone, since its content is secret or long.
+/// Implements `Debug` to print only the type's name, for types whose contents are secret or large.
 macro_rules! opaque {
     ($name:ident $(<$inner:ident>)?) => {
         impl $(<$inner>)? std::fmt::Debug for $name $(<$inner>)? {
@@ -75,22 +76,22 @@ pub use rsa::{RsaKey, rsa_numbers};
 #[deprecated(note = "renamed to PeerPublicKey")]
 pub type ForeignKey = PeerPublicKey;
 
-/// The result of everything that can fail here.
+/// The result type for this crate's fallible operations.
 pub type Result<T, E = CryptoError> = std::result::Result<T, E>;
 
-/// Errors of keys, signatures and certificates. No message contains key material.
+/// An error from a key, signature or certificate operation. Messages never contain key material.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CryptoError {
-    /// The operating system gave no random bytes.
+    /// The operating system's random number generator failed.
     #[error("the operating system failed to provide random bytes")]
     Randomness,
-    /// Text or bytes that are not a key of a supported kind.
+    /// The input is not a valid key of a supported type.
     #[error("invalid {what}: {why}")]
     Key {
         /// The expected kind of key.
         what: &'static str,
-        /// The reason.
+        /// Why the key was rejected.
         why: String,
     },
     /// A certificate that cannot be parsed or created.
@@ -99,10 +100,10 @@ pub enum CryptoError {
     /// A signature that does not verify.
     #[error("the signature is invalid")]
     Signature,
-    /// Signing failed in the provider.
+    /// The crypto provider failed to sign.
     #[error("signing failed")]
     Signing,
-    /// Authenticated decryption failed: another key, IV or additional data, or a modified ciphertext.
+    /// Authenticated decryption failed because the key, IV or additional data is wrong, or the ciphertext was modified.
     #[error("the ciphertext cannot be decrypted with this key")]
     Decryption,
     /// Encryption failed, for example because the input is too long for the key.

@@ -4,17 +4,17 @@ use coset::cbor::{Value, de::from_reader_with_recursion_limit};
 use crate::{CryptoError, Result, sha256};
 
 const KEY: &str = "ML-DSA public key";
-/// Labels of a COSE key (RFC 9052, RFC 9964): its type, its algorithm, and the bytes of the public key.
+/// COSE key labels (RFC 9052, RFC 9964) for the key type, the algorithm and the public key bytes.
 const KEY_LABELS: [i64; 3] = [1, 3, -1];
-/// The key type for which the algorithm says all (`AKP`).
+/// The COSE key type `AKP` (Algorithm Key Pair), for keys whose format is determined by their algorithm.
 const KEY_TYPE: i64 = 7;
 
-/// Parameters of ML-DSA.
+/// An ML-DSA parameter set.
 #[derive(Debug, PartialEq, Eq)]
 struct Parameters {
-    /// The last number of the object identifier 2.16.840.1.101.3.4.3.x.
+    /// The last component of the OID 2.16.840.1.101.3.4.3.x.
     oid: u8,
-    /// The algorithm in COSE messages.
+    /// The COSE algorithm ID.
     cose: [i64; 1],
     key_bytes: u16,
     algorithm: &'static PqdsaVerificationAlgorithm,
@@ -41,7 +41,7 @@ static ALL: [Parameters; 3] = [
     },
 ];
 
-/// A public key of ML-DSA (FIPS 204), whose signatures quantum computers cannot forge.
+/// A public key for ML-DSA (FIPS 204), a post-quantum signature scheme.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MlDsaKey {
     parameters: &'static Parameters,
@@ -52,7 +52,7 @@ impl MlDsaKey {
     /// Parses a key from SubjectPublicKeyInfo DER (RFC 9881).
     ///
     /// # Errors
-    /// [`CryptoError::Key`] for a key of another kind.
+    /// Returns [`CryptoError::Key`] if the input is not an ML-DSA key.
     pub fn from_spki_der(der: &[u8]) -> Result<Self> {
         let with = |parameters: &'static Parameters| {
             let key = der
@@ -72,7 +72,7 @@ impl MlDsaKey {
     /// Parses a COSE key (RFC 9964).
     ///
     /// # Errors
-    /// [`CryptoError::Key`] for a key of another kind.
+    /// Returns [`CryptoError::Key`] if the input is not an ML-DSA key.
     pub fn from_cose_key(bytes: &[u8]) -> Result<Self> {
         let malformed = || CryptoError::key(KEY, "expected an ML-DSA COSE key");
         let mut rest = bytes;
@@ -103,7 +103,7 @@ impl MlDsaKey {
     /// Returns the key as SubjectPublicKeyInfo DER.
     #[must_use]
     pub fn spki_der(&self) -> Vec<u8> {
-        // The algorithm takes 13 bytes, the head of the bit string 5.
+        // The algorithm identifier takes 13 bytes, and the BIT STRING header takes 5.
         let length = self.parameters.key_bytes + 18;
         let bits = self.parameters.key_bytes + 1;
         let algorithm = [0x30, 11, 6, 9, 0x60, 0x86, 0x48, 1, 101, 3, 4, 3, self.parameters.oid];
@@ -120,13 +120,13 @@ impl MlDsaKey {
         der
     }
 
-    /// Returns the hex SHA-256 of the DER key, as for other keys.
+    /// Returns the key ID, which is the hex-encoded SHA-256 hash of the DER key, as for other key types.
     #[must_use]
     pub fn id(&self) -> String {
         hex::encode(sha256(&self.spki_der()))
     }
 
-    /// Returns the algorithm in COSE messages.
+    /// Returns this key's COSE algorithm ID as a one-element slice.
     pub(crate) fn cose_algorithms(&self) -> &'static [i64] {
         &self.parameters.cose
     }
@@ -134,7 +134,7 @@ impl MlDsaKey {
     /// Verifies a signature.
     ///
     /// # Errors
-    /// [`CryptoError::Signature`]
+    /// Returns [`CryptoError::Signature`] if the signature is invalid.
     pub fn verify(&self, message: &[u8], signature: &[u8]) -> Result<()> {
         let key = UnparsedPublicKey::new(self.parameters.algorithm, &self.key);
         key.verify(message, signature).map_err(|_| CryptoError::Signature)

@@ -1,5 +1,5 @@
-//! Private keys that are encrypted with a password: PBES2 with PBKDF2 (RFC 8018), and for reading the older schemes of
-//! PKCS#12 (RFC 7292 appendices B and C), which Windows and Azure Key Vault still write.
+//! Password-based encryption of private keys, using PBES2 with PBKDF2 (RFC 8018). The older PKCS#12 schemes (RFC 7292
+//! appendices B and C) are supported for decryption only, because Windows and Azure Key Vault still write them.
 
 use std::num::NonZeroU32;
 
@@ -25,52 +25,52 @@ use crate::{
     random_bytes,
 };
 
-/// Maximum iterations of a key derivation. Common tools use up to a million.
+/// Maximum number of key derivation iterations. Common tools use up to a million.
 const MAX_ROUNDS: u32 = 10_000_000;
 
 const PBES2: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 5, 0x0d];
 
 const PBKDF2: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 5, 0x0c];
 
-/// The last byte selects the hash: 7 is SHA-1, 9 to 11 are SHA-256, SHA-384 and SHA-512.
+/// OID prefix for HMAC algorithms. The next byte selects the hash: 7 is SHA-1, and 9 to 11 are SHA-256, SHA-384 and
+/// SHA-512.
 pub(crate) const HMAC: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 2];
 
-/// The last byte selects the key size and mode: 2, 22 and 42 are CBC with 128, 192 and 256 bits.
+/// OID prefix for AES. The next byte selects the key size and mode: 2, 22 and 42 are CBC with 128, 192 and 256 bits.
 pub(crate) const AES: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 1];
 
 const DES_EDE3_CBC: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 3, 7];
 
-/// The last byte selects the cipher: 3 is triple DES, 5 and 6 are RC2 with 128 and 40 bits.
+/// OID prefix for PKCS#12 password-based encryption. The next byte selects the cipher: 3 is triple DES, and 5 and 6 are
+/// RC2 with 128 and 40 bits.
 const OF_PKCS12: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 0x0c, 1];
 
-/// Iterations of the key derivation (OWASP's recommendation for PBKDF2 with HMAC-SHA-256).
+/// Number of key derivation iterations used when encrypting (OWASP's recommendation for PBKDF2 with HMAC-SHA-256).
 const ROUNDS: NonZeroU32 = NonZeroU32::new(600_000).unwrap();
 
-/// Size of a cipher block, in bytes.
 const BLOCK: usize = 16;
 
 const NULL: u8 = 5;
 
-/// Why decryption failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DecryptError {
     /// Wrong passphrase, or a damaged file.
     Passphrase,
-    /// Unsupported encryption.
+    /// The encryption scheme is not supported.
     Algorithm,
 }
 
 type Plain = Zeroizing<Vec<u8>>;
 
-/// Returns whether an algorithm (the contents of its sequence) is a password-based encryption.
+/// Returns whether `algorithm`, the contents of an `AlgorithmIdentifier` sequence, specifies password-based encryption.
 pub(crate) fn is_password_based(mut algorithm: Der<'_>) -> bool {
     algorithm
         .take(OID)
         .is_some_and(|oid| oid == PBES2 || oid.starts_with(OF_PKCS12))
 }
 
-/// Decrypts with a passphrase. `algorithm` is the contents of the sequence with the encryption scheme and its
-/// parameters.
+/// Decrypts data with a passphrase. `algorithm` is the contents of the `AlgorithmIdentifier` sequence that specifies
+/// the scheme and its parameters.
 pub(crate) fn decrypt(mut algorithm: Der<'_>, encrypted: &[u8], passphrase: &str) -> Result<Plain, DecryptError> {
     let oid = algorithm.take(OID).ok_or(DecryptError::Algorithm)?;
     let parameters = algorithm.sequence().ok_or(DecryptError::Algorithm)?;
@@ -82,7 +82,7 @@ pub(crate) fn decrypt(mut algorithm: Der<'_>, encrypted: &[u8], passphrase: &str
     let kind = oid.strip_prefix(OF_PKCS12).ok_or(DecryptError::Algorithm)?;
     let mut secrets = vec![utf_16(passphrase)];
     if passphrase.is_empty() {
-        // Some tools encode an empty passphrase as no bytes, others as its terminating zero.
+        // Some tools encode an empty passphrase as zero bytes, while others include the NUL terminator. Try both.
         secrets.push(Zeroizing::default());
     }
     for secret in secrets {
@@ -93,7 +93,7 @@ pub(crate) fn decrypt(mut algorithm: Der<'_>, encrypted: &[u8], passphrase: &str
     Err(DecryptError::Passphrase)
 }
 
-/// Returns `None` for an unsupported encryption, and `Some(None)` for a wrong passphrase.
+/// Decrypts PBES2 data. Returns `None` if the scheme is unsupported, and `Some(None)` if the passphrase is wrong.
 fn pbes2(mut parameters: Der<'_>, encrypted: &[u8], passphrase: &str) -> Option<Option<Plain>> {
     let mut derivation = parameters.sequence()?;
     let mut scheme = parameters.sequence()?;
@@ -162,7 +162,7 @@ fn utf_16(passphrase: &str) -> Plain {
     )
 }
 
-/// Key derivation of PKCS#12 with SHA-1 (RFC 7292 appendix B.2).
+/// The PKCS#12 key derivation function with SHA-1 (RFC 7292 appendix B.2).
 fn derive(purpose: u8, length: usize, salt: &[u8], rounds: u32, secret: &[u8]) -> Plain {
     const BLOCK: usize = 64;
     let filled = |bytes: &[u8]| -> Vec<u8> {
@@ -239,24 +239,25 @@ fn cbc(decrypt: impl Fn(&mut Array<u8, U8>), iv: &[u8], encrypted: &[u8]) -> Opt
     Some(plain)
 }
 
-// Encryption: PKCS#8 with PBES2 (RFC 5958, RFC 8018), which OpenSSL reads too.
+// Encryption to PKCS#8 with PBES2 (RFC 5958, RFC 8018), which OpenSSL can also read.
 
 impl SigningKey {
     /// Returns the key encrypted with a passphrase, as PEM (`ENCRYPTED PRIVATE KEY`).
     ///
     /// # Errors
-    /// As [`Self::to_pkcs8_der`], and [`CryptoError::Randomness`].
+    /// Fails in the same cases as [`Self::to_pkcs8_der`], or with [`CryptoError::Randomness`].
     pub fn to_encrypted_pem(&self, passphrase: &str) -> Result<Zeroizing<String>> {
         let block = pem::Pem::new("ENCRYPTED PRIVATE KEY", encrypt(&self.to_pkcs8_der()?, passphrase)?);
         Ok(Zeroizing::new(crate::pem_file::encode_pem(&block)))
     }
 }
 
-/// Encrypts a private key of any kind with a passphrase. `pem` is a PKCS#8 key (`PRIVATE KEY`), the result an `ENCRYPTED
-/// PRIVATE KEY`.
+/// Encrypts a private key of any type with a passphrase. `pem` must be a PKCS#8 `PRIVATE KEY` block, and the result is
+/// an `ENCRYPTED PRIVATE KEY` block.
 ///
 /// # Errors
-/// [`CryptoError::Key`] for another format, and as [`SigningKey::to_encrypted_pem`].
+/// Returns [`CryptoError::Key`] for any other input format. Otherwise fails in the same cases as
+/// [`SigningKey::to_encrypted_pem`].
 pub fn encrypt_private_key(pem: &str, passphrase: &str) -> Result<Zeroizing<String>> {
     let block = crate::pem_file::parse_first(pem).map_err(|why| CryptoError::key("private key", why))?;
     if block.tag() != "PRIVATE KEY" {
@@ -282,7 +283,7 @@ fn encrypt(plain: &[u8], passphrase: &str) -> Result<Vec<u8>> {
         key.as_mut_slice(),
     );
     let key = UnboundCipherKey::new(&AES_256, key.as_slice()).and_then(PaddedBlockEncryptingKey::cbc_pkcs7);
-    // Room for the padding, so that the buffer is not copied while it has the key.
+    // Reserve space for the padding, so that a reallocation cannot leave a copy of the private key in memory.
     let mut buffer = Vec::with_capacity(plain.len() + BLOCK);
     buffer.extend_from_slice(plain);
     let context = key.and_then(|key| key.encrypt(&mut buffer)).map_err(failed)?;

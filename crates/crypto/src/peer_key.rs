@@ -12,33 +12,33 @@ use crate::{
     public_key::{KeyParts, OkpCurve, bits, refused, without_zeros},
 };
 
-/// Supported sizes of RSA keys, in bits.
+/// Supported RSA key sizes, in bits.
 const RSA_BITS: std::ops::RangeInclusive<usize> = 2048..=8192;
 
-/// Signature schemes of parties outside the service: makers of processors, firmware and operating systems, token
-/// issuers, and signers that the constitution verifies.
+/// Signature schemes used by parties outside the service: CPU, firmware and operating system vendors, token issuers,
+/// and signers that the constitution verifies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scheme {
     /// RSASSA-PKCS1-v1_5 (RFC 8017, section 8.2).
     RsaPkcs1(Hash),
     /// RSASSA-PSS (RFC 8017, section 8.1), with MGF1 over the same hash and a salt as long as the hash.
     RsaPss(Hash),
-    /// ECDSA; the signature is DER.
+    /// ECDSA with a DER-encoded signature.
     Ecdsa(Hash),
-    /// ECDSA on this curve; the signature is r ‖ s.
+    /// ECDSA on the given curve, with a fixed-length r ‖ s signature.
     EcdsaFixed(Curve, Hash),
     /// EdDSA on Ed25519 (RFC 8032).
     Ed25519,
 }
 
 impl Scheme {
-    /// `RS256` of tokens (RFC 7518, section 3.3).
+    /// The JWT algorithm `RS256` (RFC 7518, section 3.3).
     pub const RS256: Self = Self::RsaPkcs1(Hash::Sha256);
-    /// `ES256` of tokens (RFC 7518, section 3.4).
+    /// The JWT algorithm `ES256` (RFC 7518, section 3.4).
     pub const ES256: Self = Self::EcdsaFixed(Curve::P256, Hash::Sha256);
 }
 
-/// A public key of a party outside the service: RSA with 2048 to 8192 bits, ECDSA on P-256, P-384 or P-521, or Ed25519.
+/// An external party's public key: RSA with 2048 to 8192 bits, ECDSA on P-256, P-384 or P-521, or Ed25519.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerPublicKey {
     kind: PeerKeyKind,
@@ -56,7 +56,7 @@ impl PeerPublicKey {
     /// Parses a key from SubjectPublicKeyInfo DER (RFC 5280).
     ///
     /// # Errors
-    /// [`CryptoError::Key`] if it is of another kind or size.
+    /// Returns [`CryptoError::Key`] if the key type or size is unsupported.
     pub fn from_spki_der(der: &[u8]) -> Result<Self> {
         Self::from_parts(KeyParts::from_spki_der(der)?)
     }
@@ -79,10 +79,11 @@ impl PeerPublicKey {
         }
     }
 
-    /// Creates an RSA key from its modulus and exponent, big-endian (JWK `n` and `e`).
+    /// Creates an RSA key from its big-endian modulus and exponent (JWK `n` and `e`).
     ///
     /// # Errors
-    /// [`CryptoError::Key`] unless the modulus has 2048 to 8192 bits and the exponent is odd, from 3 to 2^33 - 1.
+    /// Returns [`CryptoError::Key`] unless the modulus has 2048 to 8192 bits and the exponent is an odd number from 3
+    /// to 2^33 - 1.
     pub fn from_rsa(modulus: &[u8], exponent: &[u8]) -> Result<Self> {
         let n = without_zeros(modulus);
         let e = without_zeros(exponent);
@@ -112,10 +113,10 @@ impl PeerPublicKey {
         })
     }
 
-    /// Creates an EC key from its coordinates, big-endian and of the full length of the curve (JWK `x` and `y`).
+    /// Creates an EC key from its big-endian coordinates (JWK `x` and `y`), each padded to the curve's full length.
     ///
     /// # Errors
-    /// [`CryptoError::Key`] for coordinates of another length or a point that is not on the curve.
+    /// Returns [`CryptoError::Key`] if a coordinate has the wrong length or the point is not on the curve.
     pub fn from_ec(curve: Curve, x: &[u8], y: &[u8]) -> Result<Self> {
         let key = PublicKey::from_coordinates(curve, x, y)?;
         let spki = key.spki_der().to_vec();
@@ -140,16 +141,17 @@ impl PeerPublicKey {
         }
     }
 
-    /// Returns whether it is an RSA key.
+    /// Returns whether this is an RSA key.
     #[must_use]
     pub fn is_rsa(&self) -> bool {
         self.kind == PeerKeyKind::Rsa
     }
 
-    /// Verifies a signature. The scheme must match the kind and the curve of the key.
+    /// Verifies a signature. `scheme` must match the key's type and curve.
     ///
     /// # Errors
-    /// [`CryptoError::Signature`], or [`CryptoError::Key`] if the scheme does not match the key.
+    /// Returns [`CryptoError::Signature`] for an invalid signature, or [`CryptoError::Key`] if the scheme does not
+    /// match the key.
     pub fn verify(&self, scheme: Scheme, message: &[u8], signature: &[u8]) -> Result<()> {
         match (&self.kind, scheme) {
             (PeerKeyKind::Rsa, Scheme::RsaPkcs1(hash)) => verify(pkcs1(hash), &self.spki, message, signature),
@@ -174,7 +176,7 @@ fn verify(algorithm: &'static dyn VerificationAlgorithm, key: &[u8], message: &[
         .map_err(|_| CryptoError::Signature)
 }
 
-/// Checks the range that the provider supports: odd, 2 to 33 bits.
+/// Returns whether the crypto provider supports this RSA exponent, which must be odd and 2 to 33 bits long.
 fn is_exponent(e: &[u8]) -> bool {
     let value = e.iter().try_fold(0_u64, |value, byte| {
         value.checked_mul(256).map(|value| value + u64::from(*byte))
@@ -182,10 +184,11 @@ fn is_exponent(e: &[u8]) -> bool {
     value.is_some_and(|value| value % 2 == 1 && (3..1 << 33).contains(&value))
 }
 
-/// Signs with [`Scheme::RS256`] and an RSA key (PEM, PKCS#8), as token issuers do. For tests of token verification.
+/// Signs a message with [`Scheme::RS256`] and a PKCS#8 PEM RSA key, as a token issuer would. Intended for testing token
+/// verification.
 ///
 /// # Errors
-/// [`CryptoError::Key`] or [`CryptoError::Signing`].
+/// Returns [`CryptoError::Key`] for an invalid key, or [`CryptoError::Signing`] if signing fails.
 pub fn sign_rs256(private_key_pem: &str, message: &[u8]) -> Result<Vec<u8>> {
     let block = pem_file::parse_first(private_key_pem).map_err(|why| CryptoError::key("RSA private key", why))?;
     let key = RsaKeyPair::from_pkcs8(block.contents()).map_err(|why| CryptoError::key("RSA private key", why))?;
@@ -214,7 +217,8 @@ pub(crate) fn scheme_of(algorithm: &AlgorithmIdentifier<'_>) -> Result<Scheme> {
     }
 }
 
-/// Maps the parameters of RFC 4055 section 3.1 to [`Scheme::RsaPss`], if they fit its definition.
+/// Maps RSASSA-PSS parameters (RFC 4055 section 3.1) to [`Scheme::RsaPss`], or returns `None` if that scheme does not
+/// support them.
 fn pss_scheme(parameters: &RsaSsaPssParams<'_>) -> Option<Scheme> {
     let (hash, salt) = match parameters.hash_algorithm_oid().to_id_string().as_str() {
         "2.16.840.1.101.3.4.2.1" => (Hash::Sha256, 32),

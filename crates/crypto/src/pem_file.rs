@@ -1,5 +1,6 @@
-//! PEM files as they occur in practice: with a byte order mark, in UTF-16, with CRLF, indented, or with line breaks
-//! escaped by an environment variable. Error messages never quote the file, which may contain a private key.
+//! Lenient PEM parsing for real-world files, which may have a byte order mark, UTF-16 encoding, CRLF line endings,
+//! indentation, or line breaks escaped for an environment variable. Error messages never quote the file, because it may
+//! contain a private key.
 
 use std::borrow::Cow;
 
@@ -16,22 +17,21 @@ pub(crate) const BASE64: GeneralPurpose = GeneralPurpose::new(
     &STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
-/// Maximum length of a label in bytes; known labels have up to 23.
+/// Maximum PEM label length, in bytes. The longest known label has 23.
 const MAX_LABEL_BYTES: usize = 64;
 
-/// Maximum length of a tag in bytes; known tags have up to 23.
+/// Maximum PEM tag length, in bytes. The longest known tag has 23.
 const MAX_TAG_BYTES: usize = 64;
 
-/// A block of a PEM file.
 pub(crate) struct Block {
-    /// Label of the BEGIN line, for example `CERTIFICATE`.
+    /// The label on the BEGIN line, such as `CERTIFICATE`.
     pub(crate) label: String,
     pub(crate) contents: Zeroizing<Vec<u8>>,
     /// Whether OpenSSL's legacy encryption is used (`Proc-Type: 4,ENCRYPTED`).
     pub(crate) has_old_encryption: bool,
 }
 
-/// Decodes the text of a file, which may begin with a byte order mark; `None` for binary data.
+/// Decodes a file as UTF-8, or as UTF-16 if its byte order mark says so. Returns `None` for binary data.
 pub(crate) fn text(bytes: &[u8]) -> Option<Cow<'_, str>> {
     let units = |rest: &[u8], read: fn([u8; 2]) -> u16| {
         let (units, []) = rest.as_chunks::<2>() else {
@@ -50,7 +50,7 @@ pub(crate) fn text(bytes: &[u8]) -> Option<Cow<'_, str>> {
     }
 }
 
-/// Returns the blocks of a text, in order.
+/// Parses all PEM blocks in `text`, in order.
 pub(crate) fn blocks(text: &str) -> Result<Vec<Block>, String> {
     let mut blocks = Vec::new();
     let mut rest = text;
@@ -89,14 +89,14 @@ fn block(label: &str, body: &str) -> Result<Block, String> {
     })
 }
 
-// Strict parsing (RFC 7468), for texts that programs write.
+// Strict parsing (RFC 7468), for machine-generated PEM.
 
-/// Returns the first block.
+/// Strictly parses the first PEM block in `text`.
 pub(crate) fn parse_first(text: &str) -> Result<Pem, String> {
     pem::parse(text).map_err(|why| explain(&why)).and_then(with_short_tag)
 }
 
-/// Returns all blocks.
+/// Strictly parses all PEM blocks in `text`.
 pub(crate) fn parse_all(text: &str) -> Result<Vec<Pem>, String> {
     pem::parse_many(text)
         .map_err(|why| explain(&why))?
@@ -105,7 +105,7 @@ pub(crate) fn parse_all(text: &str) -> Result<Vec<Pem>, String> {
         .collect()
 }
 
-/// PEM with LF line ends and a newline at the end, as OpenSSL writes it.
+/// Encodes a PEM block as OpenSSL does, with LF line endings and a trailing newline.
 pub(crate) fn encode_pem(block: &pem::Pem) -> String {
     pem::encode_config(block, pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF))
 }

@@ -1,4 +1,4 @@
-//! Public keys: ECDSA keys that verify, and the components of other kinds.
+//! ECDSA verification keys, and the raw components of EC, RSA and OKP public keys.
 
 use aws_lc_rs::{
     encoding::{AsDer, PublicKeyX509Der},
@@ -15,7 +15,7 @@ use crate::{
     sha256,
 };
 
-// SubjectPublicKeyInfo (RFC 5480) of an uncompressed point, without the point.
+// SubjectPublicKeyInfo prefixes (RFC 5480) for each curve. The uncompressed point follows the prefix.
 const P256_PREFIX: &str = "3059301306072a8648ce3d020106082a8648ce3d030107034200";
 
 const P384_PREFIX: &str = "3076301006072a8648ce3d020106052b81040022036200";
@@ -25,7 +25,7 @@ const P521_PREFIX: &str = "30819b301006072a8648ce3d020106052b8104002303818600";
 /// Maximum size of an RSA modulus, in bytes.
 const RSA_BYTES: usize = 2048;
 
-/// SubjectPublicKeyInfo (RFC 8410) without the 32 bytes of the key.
+/// SubjectPublicKeyInfo prefixes (RFC 8410). The 32-byte key follows the prefix.
 const ED25519_PREFIX: [u8; 12] = [0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00];
 
 const X25519_PREFIX: [u8; 12] = [0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x6e, 0x03, 0x21, 0x00];
@@ -42,7 +42,7 @@ impl PublicKey {
     /// Parses a key from SubjectPublicKeyInfo DER (RFC 5480).
     ///
     /// # Errors
-    /// [`CryptoError::Key`] if it is not an ECDSA key on P-256, P-384 or P-521.
+    /// Returns [`CryptoError::Key`] if the input is not an ECDSA key on P-256, P-384 or P-521.
     pub fn from_spki_der(der: &[u8]) -> Result<Self> {
         let (rest, info) = SubjectPublicKeyInfo::from_der(der).map_err(refused)?;
         if !rest.is_empty() {
@@ -67,15 +67,16 @@ impl PublicKey {
     /// Parses a key from PEM (`PUBLIC KEY`).
     ///
     /// # Errors
-    /// As [`Self::from_spki_der`].
+    /// Fails in the same cases as [`Self::from_spki_der`].
     pub fn from_pem(text: &str) -> Result<Self> {
         Self::from_spki_der(&der_in(text)?)
     }
 
-    /// Creates a key from its uncompressed point (SEC 1).
+    /// Creates a key from an uncompressed point (SEC 1). Use [`Self::check_point`] to check that the point is on the
+    /// curve.
     ///
     /// # Errors
-    /// [`CryptoError::Key`] for another form or length. [`Self::check_point`] tells whether the point is on the curve.
+    /// Returns [`CryptoError::Key`] if the point is not uncompressed or has the wrong length.
     pub fn from_point(curve: Curve, point: &[u8]) -> Result<Self> {
         let (prefix, length) = match curve {
             Curve::P256 => (P256_PREFIX, 65),
@@ -94,10 +95,10 @@ impl PublicKey {
         })
     }
 
-    /// Creates a key from the coordinates of its point, each of the full length of the curve.
+    /// Creates a key from its point's coordinates, each padded to the curve's full length.
     ///
     /// # Errors
-    /// [`CryptoError::Key`] for coordinates of another length or a point that is not on the curve.
+    /// Returns [`CryptoError::Key`] if a coordinate has the wrong length or the point is not on the curve.
     pub fn from_coordinates(curve: Curve, x: &[u8], y: &[u8]) -> Result<Self> {
         if x.len() != y.len() {
             return Err(refused("the coordinates have different lengths"));
@@ -107,16 +108,17 @@ impl PublicKey {
         Ok(key)
     }
 
-    /// Checks that the point is on its curve; otherwise, only the first use would fail.
+    /// Checks that the point is on its curve. Without this check, an invalid point is only detected when the key is
+    /// first used.
     ///
     /// # Errors
-    /// [`CryptoError::Key`]
+    /// Returns [`CryptoError::Key`] if the point is not on the curve.
     pub fn check_point(&self) -> Result<()> {
         let parsed = ParsedPublicKey::new(self.algorithm(), &self.point);
         parsed.map(|_| ()).map_err(|_| refused("the point is not on the curve"))
     }
 
-    /// Returns both coordinates of the point.
+    /// Returns the point's x and y coordinates.
     pub(crate) fn coordinates(&self) -> (&[u8], &[u8]) {
         let coordinates = self.point.get(1..).unwrap_or_default();
         coordinates.split_at(coordinates.len() / 2)
@@ -140,20 +142,22 @@ impl PublicKey {
         self.curve
     }
 
-    /// Returns SHA-256 of the SPKI DER in hex: the id of a node, and the `kid` of ledger signatures.
+    /// Returns the hex-encoded SHA-256 hash of the SPKI DER, which serves as a node ID and as the `kid` in ledger
+    /// signatures.
     #[must_use]
     pub fn id(&self) -> String {
         hex::encode(sha256(&self.spki))
     }
 
-    /// Returns whether an id names this key: the hexadecimal digits of [`Self::id`], or the form `did:key:z…`, which later releases of CCF
-    /// can use for nodes.
+    /// Returns whether `id` identifies this key, either as [`Self::id`] or in the `did:key:z…` form that newer CCF
+    /// versions can use for nodes.
     #[must_use]
     pub fn is_named(&self, id: &str) -> bool {
         id == self.id() || id == self.did_key()
     }
 
-    /// Returns the key as an identifier of the method `did:key`: base58 of its code in the multicodec table and the compressed point.
+    /// Returns the key's `did:key` identifier, which is the base58 encoding of the curve's multicodec code followed by
+    /// the compressed point.
     #[must_use]
     pub fn did_key(&self) -> String {
         let code = match self.curve {
@@ -173,40 +177,40 @@ impl PublicKey {
         encode_pem(&pem::Pem::new("PUBLIC KEY", self.spki.clone()))
     }
 
-    /// Verifies a signature r ‖ s over a message, with the hash of the curve.
+    /// Verifies an r ‖ s signature over `message`, using the curve's hash function.
     ///
     /// # Errors
-    /// [`CryptoError::Signature`]
+    /// Returns [`CryptoError::Signature`] if the signature is invalid.
     pub fn verify(&self, message: &[u8], raw: &[u8]) -> Result<()> {
         self.with(self.algorithm())
             .verify(message, raw)
             .map_err(|_| CryptoError::Signature)
     }
 
-    /// Verifies a DER signature over a 32-byte digest that was signed without hashing it again.
+    /// Verifies a DER signature over a 32-byte digest that was signed without being hashed again.
     ///
     /// # Errors
-    /// [`CryptoError::Signature`]
+    /// Returns [`CryptoError::Signature`] if the signature is invalid.
     pub fn verify_digest_der(&self, root: &Digest, der: &[u8]) -> Result<()> {
         self.with(self.der_algorithm(self.curve.hash_function()))
             .verify_digest(&self.curve.prehashed(root)?, der)
             .map_err(|_| CryptoError::Signature)
     }
 
-    /// Verifies a signature r ‖ s with a hash that may differ from that of the curve.
+    /// Verifies an r ‖ s signature using `hash`, which can differ from the curve's default hash function.
     pub(crate) fn verify_fixed(&self, hash: Hash, message: &[u8], raw: &[u8]) -> Result<()> {
         let der = der_of_fixed(raw, self.point.len() / 2).ok_or(CryptoError::Signature)?;
         self.verify_der(hash, message, &der)
     }
 
-    /// As [`Self::verify_fixed`], for a DER signature.
+    /// Like [`Self::verify_fixed`], but for a DER signature.
     pub(crate) fn verify_der(&self, hash: Hash, message: &[u8], der: &[u8]) -> Result<()> {
         self.with(self.der_algorithm(hash))
             .verify(message, der)
             .map_err(|_| CryptoError::Signature)
     }
 
-    /// Returns the algorithm of the curve for DER signatures with a hash.
+    /// Returns the algorithm that verifies DER signatures on this key's curve with `hash`.
     fn der_algorithm(&self, hash: Hash) -> &'static EcdsaVerificationAlgorithm {
         match (self.curve, hash) {
             (Curve::P256, Hash::Sha256) => &signature::ECDSA_P256_SHA256_ASN1,
@@ -221,7 +225,7 @@ impl PublicKey {
         }
     }
 
-    /// Returns the algorithm of the curve for signatures r ‖ s.
+    /// Returns the algorithm that verifies r ‖ s signatures on this key's curve.
     fn algorithm(&self) -> &'static EcdsaVerificationAlgorithm {
         match self.curve {
             Curve::P256 => &signature::ECDSA_P256_SHA256_FIXED,
@@ -235,40 +239,40 @@ impl PublicKey {
     }
 }
 
-/// The components of a public key, as JSON Web Keys (RFC 7517) have them. Integers are big-endian.
+/// A public key's components, as they appear in a JSON Web Key (RFC 7517). Integers are big-endian.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum KeyParts {
-    /// `kty` EC (RFC 7518, section 6.2): coordinates of the full length of the curve.
+    /// An elliptic curve key (`kty` EC, RFC 7518 section 6.2). The coordinates are padded to the curve's full length.
     Ec {
-        /// `crv`
+        /// The curve (JWK `crv`).
         curve: Curve,
-        /// `x`
+        /// The x coordinate.
         x: Vec<u8>,
-        /// `y`
+        /// The y coordinate.
         y: Vec<u8>,
     },
-    /// `kty` RSA (RFC 7518, section 6.3): numbers without leading zeros.
+    /// An RSA key (`kty` RSA, RFC 7518 section 6.3). The integers have no leading zeros.
     Rsa {
-        /// `n`
+        /// The modulus.
         n: Vec<u8>,
-        /// `e`
+        /// The public exponent.
         e: Vec<u8>,
     },
-    /// `kty` OKP (RFC 8037).
+    /// An octet key pair (`kty` OKP, RFC 8037).
     Okp {
-        /// `crv`
+        /// The curve (JWK `crv`).
         curve: OkpCurve,
-        /// `x`
+        /// The public key bytes.
         x: [u8; 32],
     },
 }
 
-/// The curves of RFC 8037 with 32-byte keys.
+/// The RFC 8037 curves that have 32-byte keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OkpCurve {
-    /// For signatures.
+    /// Ed25519, used for signatures.
     Ed25519,
-    /// For key agreement.
+    /// X25519, used for key agreement.
     X25519,
 }
 
@@ -276,15 +280,15 @@ impl KeyParts {
     /// Parses a PEM key (`PUBLIC KEY`).
     ///
     /// # Errors
-    /// [`CryptoError::Key`] for a key of another kind.
+    /// Returns [`CryptoError::Key`] if the key type is unsupported.
     pub fn from_pem(text: &str) -> Result<Self> {
         Self::from_spki_der(&der_in(text)?)
     }
 
-    /// Parses a key in SubjectPublicKeyInfo DER.
+    /// Parses a key from SubjectPublicKeyInfo DER.
     ///
     /// # Errors
-    /// As [`Self::from_pem`].
+    /// Fails in the same cases as [`Self::from_pem`].
     pub fn from_spki_der(der: &[u8]) -> Result<Self> {
         for curve in [OkpCurve::Ed25519, OkpCurve::X25519] {
             let key = der
@@ -320,7 +324,7 @@ impl KeyParts {
     /// Returns the SubjectPublicKeyInfo as DER.
     ///
     /// # Errors
-    /// [`CryptoError::Key`] for components that are not a valid key.
+    /// Returns [`CryptoError::Key`] if the components do not form a valid key.
     pub fn to_spki_der(&self) -> Result<Vec<u8>> {
         match self {
             Self::Ec { curve, x, y } => PublicKey::from_coordinates(*curve, x, y).map(|key| key.spki_der().to_vec()),
@@ -332,7 +336,7 @@ impl KeyParts {
     /// Returns the key as PEM (`PUBLIC KEY`).
     ///
     /// # Errors
-    /// As [`Self::to_spki_der`].
+    /// Fails in the same cases as [`Self::to_spki_der`].
     pub fn to_pem(&self) -> Result<String> {
         Ok(encode_pem(&pem::Pem::new("PUBLIC KEY", self.to_spki_der()?)))
     }
@@ -393,13 +397,13 @@ fn rsa_spki(n: &[u8], e: &[u8]) -> Result<Vec<u8>> {
         .map_err(|_| refused("not an RSA key"))
 }
 
-/// Returns a big-endian integer without leading zeros.
+/// Strips leading zero bytes from a big-endian integer.
 pub(crate) fn without_zeros(number: &[u8]) -> &[u8] {
     let zeros = number.iter().take_while(|byte| **byte == 0).count();
     number.get(zeros..).unwrap_or_default()
 }
 
-/// Returns the content of a PEM block `PUBLIC KEY`.
+/// Returns the DER contents of a `PUBLIC KEY` PEM block.
 fn der_in(pem: &str) -> Result<Vec<u8>> {
     let block = pem_file::parse_first(pem).map_err(refused)?;
     match block.tag() {
@@ -514,7 +518,7 @@ mod tests {
 
     #[test]
     fn a_key_has_its_name_as_a_decentralized_identifier() {
-        // An example of the method did:key.
+        // An example key for the `did:key` method.
         let x = "9489d3c65f1f8cb2a9fd40abc48d160e495a862fbbfbfe896ed8878e246f32f85e76129574705f8b61c263cb7f409c9c";
         let y = "cba375202fb6997c47ade113056ecade605cc34a86af70961c2b3eca5d3dc824112dcc9f1afed786a0278073aee7566f";
         let [x, y] = [x, y].map(|digits| hex::decode(digits).unwrap());
@@ -536,7 +540,7 @@ mod tests {
         // RFC 8410, section 10.1
         let ed = "302a300506032b6570032100".to_owned() + &"19".repeat(32);
         assert_eq!(key_kind(&hex::decode(ed).unwrap()), "Ed25519");
-        // RFC 5480 section 2.1.1 forbids explicit curve parameters. RFC 4055 section 1.2 defines keys for PSS only.
+        // RFC 5480 section 2.1.1 forbids explicit curve parameters. RFC 4055 section 1.2 defines PSS-only keys.
         let spelled_out = hex::decode("3014300e06072a8648ce3d02013003020101030200ff").unwrap();
         assert_eq!(key_kind(&spelled_out), "EC on an unnamed curve");
         assert_eq!(

@@ -11,16 +11,16 @@ use crate::{
     pem_file::{self, encode_pem},
 };
 
-/// An RSA key of 2048 bits with which the service signs tokens and payloads.
+/// A 2048-bit RSA key that the service uses to sign tokens and payloads.
 pub struct RsaKey {
     pair: RsaKeyPair,
 }
 
 impl RsaKey {
-    /// Generates a key, which takes up to some hundred milliseconds.
+    /// Generates a key. This can take several hundred milliseconds.
     ///
     /// # Errors
-    /// [`CryptoError::Key`] if the provider fails.
+    /// Returns [`CryptoError::Key`] if the crypto provider fails.
     pub fn generate() -> Result<Self> {
         let pair = RsaKeyPair::generate(KeySize::Rsa2048);
         pair.map(|pair| Self { pair })
@@ -30,7 +30,7 @@ impl RsaKey {
     /// Parses a key from PKCS#8 PEM (`PRIVATE KEY`).
     ///
     /// # Errors
-    /// [`CryptoError::Key`]
+    /// Returns [`CryptoError::Key`] if the input is not a valid RSA private key.
     pub fn from_pem(text: &str) -> Result<Self> {
         let block = pem_file::parse_first(text).map_err(|why| CryptoError::key("RSA private key", why))?;
         Self::from_pkcs8_der(block.contents())
@@ -48,20 +48,20 @@ impl RsaKey {
             .map_err(|why| CryptoError::key("RSA private key", why))
     }
 
-    /// Returns the private key as PKCS#8 PEM, ending with a newline.
+    /// Returns the private key as PKCS#8 PEM, with a trailing newline.
     ///
     /// # Errors
-    /// [`CryptoError::Key`] if the provider cannot export it.
+    /// Returns [`CryptoError::Key`] if the crypto provider cannot export the key.
     pub fn to_pem(&self) -> Result<Zeroizing<String>> {
         let failed = |_| CryptoError::key("RSA private key", "the key cannot be exported");
         let der: Pkcs8V1Der<'_> = self.pair.as_der().map_err(failed)?;
         Ok(Zeroizing::new(encode_pem(&pem::Pem::new("PRIVATE KEY", der.as_ref()))))
     }
 
-    /// Returns the public key as PEM (`PUBLIC KEY`), ending with a newline.
+    /// Returns the public key as PEM (`PUBLIC KEY`), with a trailing newline.
     ///
     /// # Errors
-    /// [`CryptoError::Key`] if the provider cannot export it.
+    /// Returns [`CryptoError::Key`] if the crypto provider cannot export the key.
     pub fn public_pem(&self) -> Result<String> {
         Ok(encode_pem(&pem::Pem::new("PUBLIC KEY", self.public_der()?)))
     }
@@ -73,10 +73,10 @@ impl RsaKey {
         Ok(der.as_ref().to_vec())
     }
 
-    /// Signs with RSASSA-PSS, SHA-256 and a salt of 32 bytes (`PS256`, RFC 7518 section 3.5).
+    /// Signs with RSASSA-PSS, SHA-256 and a 32-byte salt (`PS256`, RFC 7518 section 3.5).
     ///
     /// # Errors
-    /// [`CryptoError::Signing`]
+    /// Returns [`CryptoError::Signing`] if the crypto provider fails.
     pub fn sign_pss(&self, message: &[u8]) -> Result<Vec<u8>> {
         self.sign(&signature::RSA_PSS_SHA256, message)
     }
@@ -84,7 +84,7 @@ impl RsaKey {
     /// Signs with RSASSA-PKCS1-v1_5 and SHA-256 (`RS256`, RFC 7518 section 3.3).
     ///
     /// # Errors
-    /// [`CryptoError::Signing`]
+    /// Returns [`CryptoError::Signing`] if the crypto provider fails.
     pub fn sign_pkcs1(&self, message: &[u8]) -> Result<Vec<u8>> {
         self.sign(&signature::RSA_PKCS1_SHA256, message)
     }
@@ -96,10 +96,10 @@ impl RsaKey {
     }
 }
 
-/// Returns modulus and exponent of an RSA public key in PEM, big-endian (JWK `n` and `e`).
+/// Returns the big-endian modulus and exponent (JWK `n` and `e`) of a PEM RSA public key.
 ///
 /// # Errors
-/// [`CryptoError::Key`] for a key of another kind.
+/// Returns [`CryptoError::Key`] if the input is not an RSA public key.
 pub fn rsa_numbers(public_pem: &str) -> Result<(Vec<u8>, Vec<u8>)> {
     match KeyParts::from_spki_der(PeerPublicKey::from_pem(public_pem)?.spki_der())? {
         KeyParts::Rsa { n, e } => Ok((n, e)),

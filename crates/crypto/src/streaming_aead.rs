@@ -1,10 +1,12 @@
-//! Authenticated encryption of files of any size, segment by segment.
+//! Streaming authenticated encryption for files of any size.
 //!
-//! The format is AES-GCM-HKDF streaming AEAD of Tink, with the parameters of its template `AES256_GCM_HKDF_1MB` and no
-//! associated data, so that programs in other languages can use it. A file begins with 40 (one byte), a salt of 32 bytes
-//! and 7 bytes of an IV. HKDF-SHA256 derives the key of the file from the salt. Segments of 1 MiB follow, the first one
-//! shorter by the header, each encrypted with AES-256-GCM and ended by its tag. Their IVs count them and mark the last one,
-//! so that segments cannot be reordered, and the file cannot be truncated (STREAM).
+//! The format is Tink's AES-GCM-HKDF streaming AEAD, with the parameters of the `AES256_GCM_HKDF_1MB` template and no
+//! associated data, so programs in other languages can use it.
+//!
+//! A file starts with a header that consists of one length byte (40), a 32-byte salt and a 7-byte IV prefix. The file's
+//! key is derived from the salt with HKDF-SHA256. The rest of the file is 1 MiB segments, the first of which is
+//! shortened by the header's length. Each segment is encrypted with AES-256-GCM and ends with its tag. A segment's IV
+//! encodes its index and marks the final segment, so reordering and truncation are detected (the STREAM construction).
 
 use std::io::{self, Read, Write};
 
@@ -12,29 +14,29 @@ use zeroize::Zeroizing;
 
 use crate::{AesKey, CryptoError, Digest, Hasher, Result, hkdf_sha256, random_bytes};
 
-/// Length of a segment with its tag, in bytes.
+/// Length of an encrypted segment including its tag, in bytes.
 const SEGMENT: usize = 1 << 20;
-/// Length of the pieces in which an encrypted file is decrypted, in bytes; the last one can be shorter.
+/// Size in bytes of the ciphertext chunks that [`Decryption`] accepts. The final chunk can be shorter.
 pub const PIECE: usize = SEGMENT;
 const TAG: usize = 16;
 const SALT: usize = 32;
 const PREFIX: usize = 7;
 const HEADER: usize = 1 + SALT + PREFIX;
 
-/// Length and SHA-256 of a file before encryption.
+/// The length and SHA-256 digest of a file's plaintext.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Plaintext {
-    /// Length in bytes.
+    /// The plaintext length, in bytes.
     pub size: u64,
-    /// SHA-256.
+    /// The SHA-256 digest of the plaintext.
     pub digest: Digest,
 }
 
 impl Plaintext {
-    /// Reads a file to its end.
+    /// Reads `input` to the end and computes its length and digest.
     ///
     /// # Errors
-    /// Those of the reader.
+    /// Propagates errors from the reader.
     pub fn of(mut input: impl Read) -> io::Result<Self> {
         let mut measure = Measure::default();
         loop {
@@ -47,36 +49,38 @@ impl Plaintext {
     }
 }
 
-/// Returns the length of a file once it is encrypted.
+/// Returns the encrypted length of a file with `plain` bytes of plaintext.
 #[must_use]
 pub fn encrypted_length(plain: u64) -> u64 {
     let segments = (plain + HEADER as u64).div_ceil((SEGMENT - TAG) as u64).max(1);
     plain + HEADER as u64 + segments * TAG as u64
 }
 
-/// Encrypts a file, and returns length and digest of the data that were read.
+/// Encrypts a file and returns the plaintext's length and digest.
 ///
 /// # Errors
-/// Those of reader and writer.
+/// Propagates errors from the reader and the writer.
 pub fn encrypt(key: &[u8; 32], input: impl Read, output: impl Write) -> io::Result<Plaintext> {
     let salt = random_bytes().map_err(invalid)?;
     let prefix = random_bytes().map_err(invalid)?;
     encrypt_segments(key, (&salt, prefix), SEGMENT, input, output)
 }
 
-/// As [`encrypt`], for a key that encrypts nothing else. The same salt gives the same file.
+/// Like [`encrypt`], but deterministic: the same salt produces the same ciphertext. The key must not be used to encrypt
+/// anything else.
 ///
 /// # Errors
-/// As [`encrypt`].
+/// Fails in the same cases as [`encrypt`].
 pub fn encrypt_once(key: &[u8; 32], salt: &[u8; 32], input: impl Read, output: impl Write) -> io::Result<Plaintext> {
     encrypt_segments(key, (salt, [0; PREFIX]), SEGMENT, input, output)
 }
 
-/// Decrypts a file. Writes only authentic data, but a file that is truncated or modified is noticed at that place: after an
-/// error, discard the output.
+/// Decrypts a file. Only authenticated data is written, but truncation or modification is not detected until decryption
+/// reaches it. After an error, discard the output.
 ///
 /// # Errors
-/// [`io::ErrorKind::InvalidData`] for another key, or a modified or truncated file; errors of reader and writer.
+/// Returns [`io::ErrorKind::InvalidData`] if the key is wrong or the file was modified or truncated. Propagates errors
+/// from the reader and the writer.
 pub fn decrypt(key: &[u8; 32], input: impl Read, output: impl Write) -> io::Result<Plaintext> {
     decrypt_segments(key, SEGMENT, input, output)
 }
@@ -126,10 +130,10 @@ fn decrypt_segments(
     }
 }
 
-/// Decrypts a file that arrives in pieces of [`PIECE`] bytes.
+/// Decrypts a file that arrives in chunks of [`PIECE`] bytes.
 pub struct Decryption {
     key: Zeroizing<[u8; 32]>,
-    /// That of the file, once its header has arrived.
+    /// The file's segment cipher, available once the header has arrived.
     cipher: Option<SegmentCipher>,
     measure: Measure,
 }
@@ -137,7 +141,7 @@ pub struct Decryption {
 opaque!(Decryption);
 
 impl Decryption {
-    /// Begins with the key of the file.
+    /// Starts decrypting a file with `key`.
     #[must_use]
     pub fn new(key: &[u8; 32]) -> Self {
         Self {
@@ -147,10 +151,10 @@ impl Decryption {
         }
     }
 
-    /// Decrypts the next piece. After an error, discard all that came before.
+    /// Decrypts the next chunk. After an error, discard all previous output.
     ///
     /// # Errors
-    /// [`io::ErrorKind::InvalidData`] for another key, or a modified, reordered or truncated file.
+    /// Returns [`io::ErrorKind::InvalidData`] if the key is wrong or the file was modified, reordered or truncated.
     pub fn open(&mut self, mut piece: Zeroizing<Vec<u8>>, is_last: bool) -> io::Result<Zeroizing<Vec<u8>>> {
         let cipher = match &mut self.cipher {
             Some(cipher) => cipher,
@@ -172,23 +176,23 @@ impl Decryption {
         Ok(piece)
     }
 
-    /// Returns length and digest of the decrypted data.
+    /// Returns the length and digest of the decrypted data.
     #[must_use]
     pub fn finish(self) -> Plaintext {
         self.measure.finish()
     }
 }
 
-/// Key of a file, and the IVs of its segments.
+/// A file's derived key and the state needed to generate its segment IVs.
 struct SegmentCipher {
     key: AesKey,
     prefix: [u8; PREFIX],
-    /// Number of the next segment; `None` after the last possible one.
+    /// Index of the next segment, or `None` once the counter is exhausted.
     next: Option<u32>,
 }
 
 impl SegmentCipher {
-    /// Takes salt and prefix from the beginning of an encrypted file.
+    /// Creates the cipher from the salt and IV prefix in an encrypted file's header.
     fn of_header(key: &[u8; 32], piece: &[u8]) -> io::Result<Self> {
         let header = piece.first_chunk::<HEADER>();
         let parts = header.and_then(|[first, rest @ ..]| {
@@ -207,7 +211,8 @@ impl SegmentCipher {
         })
     }
 
-    /// Returns the IV of the next segment: the prefix, its number in four bytes, big-endian, and 1 for the last one.
+    /// Returns the next segment's IV: the prefix, a 4-byte big-endian segment index, and a byte that is 1 for the final
+    /// segment and 0 otherwise.
     fn next_iv(&mut self, is_last: bool) -> Result<[u8; 12]> {
         let number = self.next.ok_or(CryptoError::Encryption)?;
         self.next = number.checked_add(1);
@@ -216,7 +221,7 @@ impl SegmentCipher {
     }
 }
 
-/// Length and digest of the data so far.
+/// Tracks the running length and digest of the plaintext.
 #[derive(Default)]
 struct Measure {
     size: u64,
@@ -237,9 +242,10 @@ impl Measure {
     }
 }
 
-/// Reads `length` bytes, fewer only at the end of the input.
+/// Reads `length` bytes, or fewer if the input ends first.
 fn read_full(input: &mut impl Read, length: usize) -> io::Result<Zeroizing<Vec<u8>>> {
-    // With room for the tag, which decryption appends: a larger buffer would leave a copy behind.
+    // Reserve space for the tag that decryption appends, because a reallocation would leave a copy of the data in
+    // memory.
     let mut bytes = Zeroizing::new(Vec::with_capacity(length + TAG));
     input.take(length as u64).read_to_end(&mut bytes)?;
     Ok(bytes)
@@ -265,7 +271,7 @@ mod tests {
         decrypt_segments(&KEY, length, sealed, &mut out).map(|_| out)
     }
 
-    /// Encrypted with tink-py 1.16, with segments of 128 bytes.
+    /// The test vectors were encrypted by tink-py 1.16 with 128-byte segments.
     #[test]
     fn files_of_tink_are_decrypted() {
         for (length, sealed) in [(0, TINK_EMPTY), (73, TINK_TWO_SEGMENTS)] {

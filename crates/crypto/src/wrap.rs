@@ -1,6 +1,7 @@
-//! Encryption to RSA keys. Recovery shares for members use RSA-OAEP with SHA-256, MGF1-SHA-256 and no label. Responses
-//! to clean rooms, which may have any length, use RSA-OAEP for a key and AES key wrap with padding (RFC 5649) for the
-//! data.
+//! Encryption to RSA public keys.
+//!
+//! Members' recovery shares use RSA-OAEP with SHA-256, MGF1-SHA-256 and no label. Responses to clean rooms can be any
+//! length, so they are encrypted with AES key wrap with padding (RFC 5649), and RSA-OAEP encrypts only the AES key.
 
 use aws_lc_rs::{
     key_wrap::{AES_256, AesKek, KeyWrapPadded},
@@ -13,18 +14,19 @@ use zeroize::Zeroizing;
 
 use crate::{CryptoError, Result, pem_file};
 
-/// Checks that a PEM text is an RSA public key to which recovery shares can be encrypted (2048 to 8192 bits).
+/// Checks that a PEM string contains an RSA public key that is suitable for encrypting recovery shares (2048 to 8192
+/// bits).
 ///
 /// # Errors
-/// [`CryptoError::Key`]
+/// Returns [`CryptoError::Key`] if the key is invalid or unsuitable.
 pub fn check_encryption_key(public_key_pem: &str) -> Result<()> {
     public_key(public_key_pem).map(|_| ())
 }
 
-/// Encrypts to an RSA public key (PEM, `PUBLIC KEY`).
+/// Encrypts `data` to a PEM RSA public key (`PUBLIC KEY`).
 ///
 /// # Errors
-/// [`CryptoError::Key`] for an invalid key, [`CryptoError::Encryption`] for data that is too long for it.
+/// Returns [`CryptoError::Key`] for an invalid key, or [`CryptoError::Encryption`] if the data is too long for the key.
 pub fn rsa_oaep_encrypt(public_key_pem: &str, data: &[u8]) -> Result<Vec<u8>> {
     let key = public_key(public_key_pem)?;
     let mut out = vec![0; key.ciphertext_size()];
@@ -36,11 +38,11 @@ pub fn rsa_oaep_encrypt(public_key_pem: &str, data: &[u8]) -> Result<Vec<u8>> {
     Ok(out)
 }
 
-/// Wraps data of any length (CCF's `RSA-OAEP-AES-KWP`): the fresh `key`, encrypted with RSA-OAEP, followed by the data,
-/// encrypted with AES key wrap with padding under `key`.
+/// Wraps data of any length using CCF's `RSA-OAEP-AES-KWP`. `key` must be a fresh AES key. The output is `key`
+/// encrypted with RSA-OAEP, followed by `data` encrypted under `key` using AES key wrap with padding.
 ///
 /// # Errors
-/// [`CryptoError::Key`] for an invalid key, [`CryptoError::Encryption`] for empty data.
+/// Returns [`CryptoError::Key`] for an invalid public key, or [`CryptoError::Encryption`] if `data` is empty.
 pub fn wrap_for(public_key_pem: &str, key: &[u8; 32], data: &[u8]) -> Result<Vec<u8>> {
     let mut wrapped = rsa_oaep_encrypt(public_key_pem, key)?;
     let mut out = vec![0; data.len() + 2 * BLOCK];
@@ -52,10 +54,10 @@ pub fn wrap_for(public_key_pem: &str, key: &[u8; 32], data: &[u8]) -> Result<Vec
     Ok(wrapped)
 }
 
-/// Unwraps the output of [`wrap_for`] with the RSA private key (PEM).
+/// Unwraps the output of [`wrap_for`] with a PEM RSA private key.
 ///
 /// # Errors
-/// [`CryptoError::Key`] or [`CryptoError::Decryption`].
+/// Returns [`CryptoError::Key`] for an invalid key, or [`CryptoError::Decryption`] if unwrapping fails.
 pub fn unwrap_with(private_key_pem: &str, wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
     let private = private_key(private_key_pem)?;
     let (head, behind) = wrapped
@@ -75,10 +77,10 @@ pub fn unwrap_with(private_key_pem: &str, wrapped: &[u8]) -> Result<Zeroizing<Ve
 /// Block size of AES key wrap, in bytes.
 const BLOCK: usize = 8;
 
-/// Decrypts with an RSA private key (PEM: PKCS#8, or PKCS#1 as in older versions of OpenSSL).
+/// Decrypts with a PEM RSA private key in PKCS#8 format, or in the PKCS#1 format that older OpenSSL versions write.
 ///
 /// # Errors
-/// [`CryptoError::Key`] or [`CryptoError::Decryption`].
+/// Returns [`CryptoError::Key`] for an invalid key, or [`CryptoError::Decryption`] if decryption fails.
 pub fn rsa_oaep_decrypt(private_key_pem: &str, data: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
     decrypt(&private_key(private_key_pem)?, data)
 }
@@ -86,7 +88,7 @@ pub fn rsa_oaep_decrypt(private_key_pem: &str, data: &[u8]) -> Result<Zeroizing<
 /// Checks that [`rsa_oaep_decrypt`] accepts a private key.
 ///
 /// # Errors
-/// [`CryptoError::Key`]
+/// Returns [`CryptoError::Key`] if the key is invalid.
 pub fn check_decryption_key(private_key_pem: &str) -> Result<()> {
     private_key(private_key_pem).map(drop)
 }
@@ -111,7 +113,8 @@ fn private_key(text: &str) -> Result<OaepPrivateDecryptingKey> {
     OaepPrivateDecryptingKey::new(key).map_err(|_| CryptoError::key("RSA private key", "unusable"))
 }
 
-/// Converts a PKCS#1 key to PKCS#8 (RFC 5208): version 0, rsaEncryption, the key as octet string.
+/// Converts a PKCS#1 key to PKCS#8 (RFC 5208), which consists of version 0, the `rsaEncryption` algorithm and the key
+/// as an OCTET STRING.
 fn wrap_pkcs1(key: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
     const VERSION_AND_ALGORITHM: &[u8] = b"\x02\x01\x00\x30\x0d\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01\x05\x00";
     let too_long = |_| CryptoError::key("RSA private key", "the key is too large");
@@ -131,10 +134,10 @@ fn wrap_pkcs1(key: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
     ))
 }
 
-/// Generates an RSA-2048 key pair as PEM: (public, private).
+/// Generates an RSA-2048 key pair and returns the public and private keys as PEM, in that order.
 ///
 /// # Errors
-/// If the provider fails.
+/// Fails if the crypto provider cannot generate or export the key.
 pub fn generate_rsa_pair() -> Result<(String, Zeroizing<String>)> {
     use aws_lc_rs::encoding::{AsDer, Pkcs8V1Der, PublicKeyX509Der};
     let failed = |_| CryptoError::key("RSA key", "key generation failed");

@@ -17,29 +17,31 @@ use crate::{CryptoError, Result};
 
 const BLOCK: usize = 16;
 
-/// Bytes per call of the provider, which needs a buffer one block larger.
+/// Maximum number of bytes passed to the crypto provider per call. The provider's output buffer must be one block
+/// larger.
 pub(super) const PIECE: usize = 1 << 14;
 
-/// Maximum data under one IV: 2^32 - 2 blocks (NIST SP 800-38D section 5.2.1.1). The CTR counter does not wrap within
-/// it.
+/// Maximum number of bytes encrypted under one IV: 2^32 - 2 blocks (NIST SP 800-38D section 5.2.1.1). The CTR counter
+/// cannot wrap within this limit.
 const MAX_DATA: u64 = (1 << 36) - 32;
 
-/// Maximum additional data, in bytes.
+/// Maximum length of the additional authenticated data, in bytes.
 const MAX_AAD: u64 = (1 << 61) - 1;
 
-/// AES-256-GCM over data that arrives in pieces and is never entirely in memory (NIST SP 800-38D).
+/// Streaming AES-256-GCM, for data that is never entirely in memory (NIST SP 800-38D).
 ///
-/// The provider offers GCM for whole messages only. Its CTR mode generates the key stream here, and GHASH comes from a
-/// constant-time crate. All additional data precedes the data; the piece boundaries do not affect the result.
+/// The crypto provider only supports GCM on whole messages, so this type combines the provider's CTR mode with GHASH
+/// from a constant-time crate. All additional authenticated data (AAD) must be supplied before the data. Chunk
+/// boundaries do not affect the result.
 pub struct GcmStream {
     ctr: StreamingEncryptingKey,
     hash: Authenticator,
-    /// First block of the key stream, which masks the tag.
+    /// The first keystream block, which masks the tag.
     mask: Zeroizing<[u8; BLOCK]>,
     scratch: Zeroizing<Vec<u8>>,
     aad: u64,
     data: u64,
-    /// Whether data has begun, so that no additional data may follow.
+    /// Whether any data has been processed. After that, no more AAD is accepted.
     in_data: bool,
 }
 
@@ -76,10 +78,10 @@ impl GcmStream {
         })
     }
 
-    /// Adds the next piece of additional data, which is authenticated but not encrypted.
+    /// Adds the next chunk of additional data, which is authenticated but not encrypted.
     ///
     /// # Errors
-    /// [`CryptoError::Encryption`] after the first piece of data.
+    /// Returns [`CryptoError::Encryption`] if called after the first chunk of data.
     pub fn aad(&mut self, piece: &[u8]) -> Result<()> {
         self.aad = add(self.aad, piece, MAX_AAD)
             .filter(|_| !self.in_data)
@@ -88,10 +90,10 @@ impl GcmStream {
         Ok(())
     }
 
-    /// Encrypts the next piece of data in place.
+    /// Encrypts the next chunk of data in place.
     ///
     /// # Errors
-    /// [`CryptoError::Encryption`] for more data than GCM allows under one IV (64 GiB).
+    /// Returns [`CryptoError::Encryption`] if the total exceeds GCM's limit for one IV (64 GiB).
     pub fn encrypt(&mut self, piece: &mut [u8]) -> Result<()> {
         self.begin(piece)?;
         encrypt(&mut self.ctr, &mut self.scratch, piece)?;
@@ -99,18 +101,18 @@ impl GcmStream {
         Ok(())
     }
 
-    /// Authenticates the next piece of ciphertext without decrypting it: see [`Self::open`]. Must not be mixed with
-    /// [`Self::encrypt`].
+    /// Authenticates the next chunk of ciphertext without decrypting it. See [`Self::open`]. Must not be mixed with
+    /// [`Self::encrypt`] on the same stream.
     ///
     /// # Errors
-    /// As [`Self::encrypt`].
+    /// Fails in the same cases as [`Self::encrypt`].
     pub fn authenticate(&mut self, encrypted: &[u8]) -> Result<()> {
         self.begin(encrypted)?;
         self.hash.update(encrypted);
         Ok(())
     }
 
-    /// Returns the tag.
+    /// Finishes the stream and returns the authentication tag.
     #[must_use]
     pub fn finish(mut self) -> [u8; BLOCK] {
         self.tag()
@@ -132,11 +134,11 @@ impl GcmStream {
         tag
     }
 
-    /// Compares the computed tag with the received one, in constant time. Only then can the data be decrypted, so the
-    /// reader passes over the ciphertext twice and never decrypts data that is not authentic.
+    /// Verifies `tag` in constant time and returns a decryptor. The caller therefore reads the ciphertext twice, first
+    /// to authenticate and then to decrypt, and never decrypts unauthenticated data.
     ///
     /// # Errors
-    /// [`CryptoError::Decryption`] for another key, IV or additional data, or modified data.
+    /// Returns [`CryptoError::Decryption`] if the key, IV or additional data is wrong, or the ciphertext was modified.
     pub fn open(mut self, tag: &[u8; BLOCK]) -> Result<GcmOpened> {
         verify_slices_are_equal(&self.tag(), tag).map_err(|_| CryptoError::Decryption)?;
         Ok(GcmOpened {
@@ -146,7 +148,7 @@ impl GcmStream {
         })
     }
 
-    /// Counts a piece of data; the first one ends the additional data.
+    /// Adds a chunk's length to the data total. The first data chunk also finalises the AAD.
     fn begin(&mut self, piece: &[u8]) -> Result<()> {
         self.data = add(self.data, piece, MAX_DATA).ok_or(CryptoError::Encryption)?;
         if !self.in_data {
@@ -158,20 +160,20 @@ impl GcmStream {
 }
 
 impl AesKey {
-    /// Encryption or decryption of data that comes piece by piece.
+    /// Starts streaming encryption or decryption with the given IV.
     ///
     /// # Errors
-    /// None that the input could cause.
+    /// Fails only on an internal crypto provider error, never because of the input.
     pub fn gcm_stream(&self, iv: &[u8; 12]) -> Result<GcmStream> {
         GcmStream::new(self, iv)
     }
 }
 
-/// Decryption of data whose tag was verified.
+/// A streaming decryptor for ciphertext whose tag has been verified.
 pub struct GcmOpened {
     ctr: StreamingEncryptingKey,
     scratch: Zeroizing<Vec<u8>>,
-    /// Authenticated bytes that are not decrypted yet.
+    /// Number of authenticated bytes that have not been decrypted yet.
     left: u64,
 }
 
@@ -184,10 +186,10 @@ impl fmt::Debug for GcmOpened {
 }
 
 impl GcmOpened {
-    /// Decrypts the next piece in place.
+    /// Decrypts the next chunk in place.
     ///
     /// # Errors
-    /// [`CryptoError::Decryption`] for more bytes than were authenticated.
+    /// Returns [`CryptoError::Decryption`] if the total exceeds the number of authenticated bytes.
     pub fn decrypt(&mut self, piece: &mut [u8]) -> Result<()> {
         self.left = self
             .left
@@ -207,7 +209,7 @@ fn ctr(key: &AesKey, counter: [u8; BLOCK]) -> Result<StreamingEncryptingKey> {
         .map_err(|_| CryptoError::Encryption)
 }
 
-/// Applies the key stream to a piece in place; encryption and decryption are the same operation.
+/// XORs the keystream into a chunk in place. In CTR mode, this both encrypts and decrypts.
 fn encrypt(ctr: &mut StreamingEncryptingKey, scratch: &mut [u8], piece: &mut [u8]) -> Result<()> {
     for part in piece.chunks_mut(PIECE) {
         let update = ctr.update(part, scratch).map_err(|_| CryptoError::Encryption)?;
@@ -220,11 +222,11 @@ fn encrypt(ctr: &mut StreamingEncryptingKey, scratch: &mut [u8], piece: &mut [u8
     Ok(())
 }
 
-/// GHASH over input that is not aligned to blocks.
+/// Computes GHASH over input that is not block-aligned.
 struct Authenticator {
     hash: GHash,
     rest: [u8; BLOCK],
-    /// Bytes in `rest` that do not fill a block yet.
+    /// Number of bytes buffered in `rest` until a block is complete.
     waiting: usize,
 }
 

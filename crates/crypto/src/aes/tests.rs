@@ -18,7 +18,7 @@ fn a_blob_opens_only_unchanged_and_with_its_data() {
     assert_eq!(format!("{key:?}"), "AesKey(…)");
 }
 
-/// Splits `bytes` into pieces whose lengths repeat those in `cuts`.
+/// Splits `bytes` into chunks, cycling through the lengths in `cuts`.
 fn pieces<'a>(mut bytes: &'a [u8], cuts: &'a [usize]) -> impl Iterator<Item = &'a [u8]> {
     cuts.iter().cycle().map_while(move |cut| {
         let (piece, rest) = bytes.split_at((*cut).min(bytes.len()));
@@ -34,7 +34,7 @@ fn start(key: &AesKey, iv: &[u8; 12], aad: &[u8], cuts: &[usize]) -> GcmStream {
     stream
 }
 
-/// Encrypts piece by piece.
+/// Encrypts `plain` in chunks with the streaming API, and returns the ciphertext and tag.
 fn seal(key: &AesKey, iv: &[u8; 12], aad: &[u8], plain: &[u8], cuts: &[usize]) -> (Vec<u8>, [u8; 16]) {
     let mut stream = start(key, iv, aad, cuts);
     let mut out = Vec::new();

@@ -11,28 +11,28 @@ use super::{AgeError, Identity, Recipient};
 use crate::{CryptoError, hkdf_sha256, hmac_sha256};
 
 const VERSION: &str = "age-encryption.org/v1\n";
-/// Beginning of every version of the format.
+/// The prefix shared by all versions of the age format.
 const MAGIC: &[u8] = b"age-encryption.org/";
 const ARMOR: &[u8] = b"-----BEGIN AGE";
 const X25519: &[u8] = b"X25519";
 const SCRYPT: &[u8] = b"scrypt";
 const WRAP_INFO: &[u8] = b"age-encryption.org/v1/X25519";
-/// Kind of the stanza with the label of a file. Programs that do not know it have to skip it.
+/// The stanza type that carries a file's label. Other age implementations are required to skip unknown stanza types.
 const LABEL: &str = "cgs-label";
 const LABEL_INFO: &[u8] = b"cgs-label";
-/// Longest label, in bytes.
+/// Maximum label length, in bytes.
 const MAX_LABEL: usize = 4 << 10;
-/// Columns of a full line of a stanza's body.
+/// Length of a full line in a stanza body.
 const COLUMNS: usize = 64;
-/// Largest header, in bytes: some hundred recipients.
+/// Maximum header size in bytes, enough for several hundred recipients.
 const MAX_HEADER: usize = 64 << 10;
-/// Length of the key of a file, in bytes.
+/// Length of the file key, in bytes.
 const FILE_KEY: usize = 16;
 const TAG: usize = 16;
 
 pub(super) type FileKey = Zeroizing<[u8; FILE_KEY]>;
 
-/// The key of a file, wrapped for a recipient.
+/// A header entry, which normally holds the file key wrapped for one recipient.
 struct Stanza {
     arguments: Vec<Vec<u8>>,
     body: Vec<u8>,
@@ -44,14 +44,14 @@ impl Stanza {
     }
 }
 
-/// What the header of an opened file says.
+/// The contents of a successfully decrypted header.
 pub(super) struct AgeHeader {
     pub(super) length: u64,
     pub(super) key: FileKey,
     pub(super) label: Option<Vec<u8>>,
 }
 
-/// Returns the header of a new file. Only those who can decrypt the file can read its label.
+/// Builds the header for a new file. The label is encrypted, so only the file's recipients can read it.
 pub(super) fn write(key: &FileKey, recipients: &[Recipient], label: Option<&[u8]>) -> Result<Vec<u8>, AgeError> {
     let mut header = VERSION.to_owned();
     for recipient in recipients {
@@ -76,7 +76,7 @@ pub(super) fn write(key: &FileKey, recipients: &[Recipient], label: Option<&[u8]
     Ok(header.into_bytes())
 }
 
-/// Reads a header.
+/// Reads and verifies a header, unwrapping the file key with one of `identities`.
 pub(super) fn read(input: &mut impl BufRead, identities: &[Identity]) -> Result<AgeHeader, AgeError> {
     let mut lines = Lines {
         input,
@@ -114,7 +114,7 @@ pub(super) fn read(input: &mut impl BufRead, identities: &[Identity]) -> Result<
         .filter(|mac| mac.len() == 32)
         .ok_or(AgeError::Header("the checksum is malformed"))?;
     let key = unwrap(&stanzas, identities)?;
-    // All but the checksum itself, with the blank before it and its line end: 43 characters.
+    // The MAC covers the whole header except its own 43 characters, the preceding space and the trailing newline.
     let end = lines.read.len().saturating_sub(45);
     let signed = lines.read.get(..end).unwrap_or_default();
     verify_slices_are_equal(&mac(&key, signed)?, &given)
@@ -132,7 +132,7 @@ fn seal_label(key: &FileKey, label: &[u8]) -> Result<Vec<u8>, AgeError> {
         return Err(AgeError::Header("the label is too long"));
     }
     let mut sealed = label.to_vec();
-    // This key encrypts nothing else, so one nonce is enough.
+    // The label key encrypts only this one message, so a fixed nonce is safe.
     let nonce = Nonce::assume_unique_for_key([0; 12]);
     let tag = label_key(key)?.seal_in_place_separate_tag(nonce, Aad::empty(), &mut sealed);
     sealed.extend_from_slice(tag.map_err(|_| CryptoError::Encryption)?.as_ref());
@@ -152,7 +152,7 @@ fn label_key(key: &FileKey) -> crate::Result<LessSafeKey> {
     cipher(&Zeroizing::new(hkdf_sha256(&**key, b"", LABEL_INFO)?))
 }
 
-/// Returns the lines of a stanza's body: full ones, and a shorter one at the end, which may be empty.
+/// Encodes a stanza body as base64 lines. The last line is always shorter than a full line and may be empty.
 fn body_lines(body: &[u8]) -> String {
     let encoded = BASE64_STANDARD_NO_PAD.encode(body);
     let mut rest = encoded.as_str();
@@ -167,7 +167,7 @@ fn body_lines(body: &[u8]) -> String {
     lines
 }
 
-/// Finds the stanza for one of the identities.
+/// Unwraps the file key from a stanza that matches one of `identities`.
 fn unwrap(stanzas: &[Stanza], identities: &[Identity]) -> Result<FileKey, AgeError> {
     if stanzas.is_empty() {
         return Err(AgeError::Header("there are no recipients"));
@@ -205,7 +205,7 @@ fn unwrap(stanzas: &[Stanza], identities: &[Identity]) -> Result<FileKey, AgeErr
     Err(AgeError::OtherKey)
 }
 
-/// The key that wraps the key of a file for one recipient. It is used once.
+/// Derives the single-use key that wraps the file key for one recipient.
 fn wrapping(secret: &[u8; 32], share: &Recipient, recipient: &Recipient) -> crate::Result<LessSafeKey> {
     let salt = [share.as_bytes().as_slice(), recipient.as_bytes()].concat();
     cipher(&Zeroizing::new(hkdf_sha256(secret, &salt, WRAP_INFO)?))
@@ -229,7 +229,7 @@ fn decode(text: &[u8]) -> Option<Vec<u8>> {
     BASE64_STANDARD_NO_PAD.decode(text).ok()
 }
 
-/// The lines of a header, which are kept for its checksum.
+/// Reads header lines and retains them for MAC verification.
 struct Lines<'a, R> {
     input: &'a mut R,
     read: Vec<u8>,
@@ -237,7 +237,8 @@ struct Lines<'a, R> {
 
 impl<R: BufRead> Lines<'_, R> {
     fn version(&mut self) -> Result<(), AgeError> {
-        // Only as much as a known beginning has, since another file may be one long line.
+        // Stop as soon as the input differs from the version line, because a file in another format could be one very
+        // long line.
         while self.read.len() < VERSION.len() && VERSION.as_bytes().starts_with(&self.read) {
             let mut byte = [0];
             if self.input.read(&mut byte)? == 0 {
@@ -254,7 +255,7 @@ impl<R: BufRead> Lines<'_, R> {
         }
     }
 
-    /// Returns the next line without its end.
+    /// Reads the next line, without its trailing newline.
     fn next(&mut self) -> Result<Vec<u8>, AgeError> {
         let start = self.read.len();
         let left = MAX_HEADER.saturating_sub(self.read.len());
@@ -267,7 +268,7 @@ impl<R: BufRead> Lines<'_, R> {
         }
     }
 
-    /// Returns the body of a stanza: full lines, and a shorter one, which may be empty.
+    /// Reads and decodes a stanza body, which is terminated by a short (possibly empty) line.
     fn body(&mut self) -> Result<Vec<u8>, AgeError> {
         let mut body = Vec::new();
         loop {

@@ -9,34 +9,36 @@ use zeroize::Zeroizing;
 use super::{AgeError, Identity, Recipient, header};
 use crate::{CryptoError, hkdf_sha256, random_bytes};
 
-/// Length of a chunk before its encryption, in bytes.
+/// Plaintext length of a full chunk, in bytes.
 const CHUNK: usize = 64 << 10;
 const TAG: usize = 16;
 const NONCE: usize = 16;
-/// Length of what identifies a file, in bytes.
+/// Length of a file ID, in bytes.
 const ID: usize = 16;
 
-/// Encrypts what is written to it. Without [`Self::finish`] the file is incomplete.
+/// A writer that encrypts its input as an age file. The file is incomplete until [`Self::finish`] is called.
 pub struct Encryptor<W> {
     output: W,
     chunks: Chunks,
-    /// The present chunk, which may be the last one.
+    /// Plaintext of the current chunk, which may turn out to be the final chunk.
     buffer: Zeroizing<Vec<u8>>,
 }
 
 impl<W: Write> Encryptor<W> {
-    /// Begins a file that each of the recipients can decrypt.
+    /// Starts a file that each of `recipients` can decrypt.
     ///
     /// # Errors
-    /// Those of the writer; [`AgeError::Crypto`] if the operating system gives no randomness.
+    /// Propagates errors from the writer. Returns [`AgeError::Crypto`] if the operating system's random number
+    /// generator fails.
     pub fn new(recipients: &[Recipient], output: W) -> Result<Self, AgeError> {
         Self::begin(recipients, None, output)
     }
 
-    /// As [`Self::new`], with a label that only those can read who can decrypt the file. Other tools skip it.
+    /// Like [`Self::new`], but adds an encrypted label that only the recipients can read. Other age tools ignore the
+    /// label.
     ///
     /// # Errors
-    /// As [`Self::new`], and for a label of more than 4 KiB.
+    /// Fails in the same cases as [`Self::new`], or if the label exceeds 4 KiB.
     pub fn labelled(recipients: &[Recipient], label: &[u8], output: W) -> Result<Self, AgeError> {
         Self::begin(recipients, Some(label), output)
     }
@@ -54,10 +56,10 @@ impl<W: Write> Encryptor<W> {
         })
     }
 
-    /// Writes the last chunk, and returns the writer.
+    /// Writes the final chunk and returns the underlying writer.
     ///
     /// # Errors
-    /// Those of the writer.
+    /// Propagates errors from the writer.
     pub fn finish(mut self) -> io::Result<W> {
         self.seal(true)?;
         self.output.flush()?;
@@ -90,7 +92,7 @@ impl<W: Write> Write for Encryptor<W> {
         Ok(part.len())
     }
 
-    /// Does nothing, since a chunk has to be full.
+    /// Does nothing, because every chunk except the last must be full.
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
@@ -98,31 +100,33 @@ impl<W: Write> Write for Encryptor<W> {
 
 opaque!(Encryptor<W>);
 
-/// Decrypts what is read from it. All data that it returns are authentic, but only the end of the file, 0 bytes, shows that it
-/// is complete: after an error, discard what was read before.
+/// A reader that decrypts an age file.
+///
+/// All returned data is authenticated, but the file is only known to be complete once a read returns 0 bytes. After an
+/// error, discard everything read so far.
 pub struct Decryptor<R> {
     input: BufReader<R>,
     chunks: Chunks,
-    /// Bytes of the file before its first chunk.
+    /// File offset of the first chunk.
     start: u64,
-    /// Number of the last chunk, if the length of the file is known.
+    /// Index of the final chunk, if the file length is known.
     last: Option<u64>,
     label: Option<Vec<u8>>,
     id: [u8; ID],
-    /// The present chunk.
+    /// Plaintext of the current chunk.
     buffer: Zeroizing<Vec<u8>>,
-    /// Bytes of the chunk that were returned.
+    /// Number of bytes of the current chunk already returned to the caller.
     passed: usize,
-    /// Bytes of the content before the present chunk.
+    /// Plaintext offset of the current chunk.
     before: u64,
     is_last: bool,
 }
 
 impl<R: Read> Decryptor<R> {
-    /// Reads the header and the first chunk, so that a wrong key is noticed here.
+    /// Reads the header and the first chunk, so that a wrong key is detected immediately.
     ///
     /// # Errors
-    /// [`AgeError`] names the fault of the file.
+    /// Returns an [`AgeError`] that describes what is wrong with the file.
     pub fn new(identities: &[Identity], input: R) -> Result<Self, AgeError> {
         let mut input = BufReader::with_capacity(CHUNK, input);
         let header = header::read(&mut input, identities)?;
@@ -149,20 +153,21 @@ impl<R: Read> Decryptor<R> {
         Ok(this)
     }
 
-    /// Returns the length of the content of a file, given that of the file in bytes; `None` if no complete file has that length.
+    /// Returns the plaintext length for an encrypted file of `file` bytes, or `None` if that is not a valid length for
+    /// a complete file.
     #[must_use]
     pub fn content_length(&self, file: u64) -> Option<u64> {
         content_length(self.start, file)
     }
 
-    /// Returns the label that the file was encrypted with.
+    /// Returns the label that was attached during encryption, if any.
     #[must_use]
     pub fn label(&self) -> Option<&[u8]> {
         self.label.as_deref()
     }
 
-    /// Returns what is needed to read any part of the file, whose length in bytes is given; `None` if no complete file has that
-    /// length.
+    /// Returns a handle for random access to this file, whose encrypted length is `file` bytes. Returns `None` if that
+    /// is not a valid length for a complete file.
     #[must_use]
     pub fn parts(&self, file: u64) -> Option<Parts> {
         Some(Parts {
@@ -174,7 +179,6 @@ impl<R: Read> Decryptor<R> {
         })
     }
 
-    /// Decrypts the next chunk.
     fn open(&mut self) -> Result<(), AgeError> {
         self.before += self.buffer.len() as u64;
         self.buffer.clear();
@@ -201,8 +205,8 @@ impl<R: Read> Decryptor<R> {
     }
 }
 
-/// A file that was opened, for reading it from any byte on without its header. Its length is authentic once a part with its last
-/// byte was read.
+/// A handle for decrypting an age file from any offset without reading its header again. The file's length is
+/// authenticated only after a range that includes the last byte has been read.
 #[derive(Clone)]
 pub struct Parts {
     id: [u8; ID],
@@ -213,29 +217,30 @@ pub struct Parts {
 }
 
 impl Parts {
-    /// Returns the length of the content, in bytes.
+    /// Returns the plaintext length, in bytes.
     #[must_use]
     pub fn content_length(&self) -> u64 {
         self.content
     }
 
-    /// Returns what tells this file from all others, and nothing of its content or key.
+    /// Returns an ID that is unique to this file and reveals nothing about its content or key.
     #[must_use]
     pub fn id(&self) -> [u8; ID] {
         self.id
     }
 
-    /// Returns the byte of the file up to which it has to be read for the content before `end`.
+    /// Returns the offset up to which the encrypted file must be read to decrypt the plaintext before offset `end`.
     #[must_use]
     pub fn end_in_file(&self, end: u64) -> u64 {
         let chunks = end.div_ceil(CHUNK as u64);
         (self.start + chunks * (CHUNK + TAG) as u64).min(self.file)
     }
 
-    /// Reads the content from a byte on, which may be the end. A fault of the chunk with this byte is noticed here.
+    /// Returns a reader that starts at plaintext `offset`, which may be the end of the content. The chunk that contains
+    /// `offset` is verified immediately.
     ///
     /// # Errors
-    /// As [`Decryptor::new`].
+    /// Fails in the same cases as [`Decryptor::new`].
     pub fn read_from<R: Read + Seek>(&self, offset: u64, mut input: R) -> Result<Decryptor<R>, AgeError> {
         let offset = offset.min(self.content);
         let last = self.content.saturating_sub(1) / CHUNK as u64;
@@ -265,7 +270,7 @@ impl Parts {
 
 opaque!(Parts);
 
-/// Returns the length of the content, given those of the file and of what is before its first chunk.
+/// Computes the plaintext length from the first chunk's offset (`start`) and the encrypted file's length (`file`).
 fn content_length(start: u64, file: u64) -> Option<u64> {
     let payload = file.checked_sub(start)?;
     let chunks = payload.div_ceil((CHUNK + TAG) as u64);
@@ -286,7 +291,7 @@ impl<R: Read> Read for Decryptor<R> {
 
 opaque!(Decryptor<R>);
 
-/// Key of the content, and the nonces of its chunks.
+/// The payload key and the counter from which chunk nonces are derived.
 struct Chunks {
     key: Arc<LessSafeKey>,
     next: u64,
@@ -301,7 +306,8 @@ impl Chunks {
         })
     }
 
-    /// Returns the next nonce: the number of the chunk in eleven bytes, big-endian, and 1 for the last one.
+    /// Returns the next nonce: an 11-byte big-endian chunk index, followed by a byte that is 1 for the final chunk and
+    /// 0 otherwise.
     fn next(&mut self, is_last: bool) -> crate::Result<Nonce> {
         let mut nonce = [0; 12];
         let parts = self.next.to_be_bytes().into_iter().chain([u8::from(is_last)]);

@@ -1,4 +1,4 @@
-//! COSE_Sign1 messages of parties outside the service, which carry the certificate chains of their signers.
+//! COSE_Sign1 messages from external parties, which carry the signer's certificate chain.
 
 use coset::{
     Label, RegisteredLabelWithPrivate,
@@ -11,20 +11,22 @@ use crate::{CryptoError, Hash, PeerPublicKey, Result, Scheme};
 
 /// Label of the certificate chain in the protected header (RFC 9360, `x5chain`).
 pub(super) const X5CHAIN: i64 = 33;
-/// Label of the thumbprint of the first certificate (RFC 9360, `x5t`).
+/// Header label for the leaf certificate's thumbprint (RFC 9360, `x5t`).
 pub(super) const X5T: i64 = 34;
-/// Protected headers of a COSE Hash Envelope, a message whose payload is the digest of other content: the hash
-/// algorithm, and the content type of the hashed content.
+/// Protected header labels for the hash algorithm and content type in a COSE Hash Envelope, a message whose payload is
+/// the digest of other content.
 pub(super) const PREIMAGE_HASH: i64 = 258;
 pub(super) const PREIMAGE_CONTENT_TYPE: i64 = 259;
 
-/// Headers that signers may call critical, since this crate and its callers process them: algorithm, content type, key id, CWT claims, and
-/// certificates.
+/// Headers that a signer can mark as critical, because this crate or its callers process them: algorithm, content type,
+/// key ID, CWT claims and certificates.
 const PROCESSED: [i64; 6] = [1, 3, 4, CWT_CLAIMS, X5CHAIN, X5T];
 
 impl Sign1 {
-    /// Returns the certificates (RFC 9360) as DER, the signer's first. They are in the protected header; or in the unprotected one, if the
-    /// protected header has the thumbprint of the first (RFC 9943). `None` if they are absent or malformed.
+    /// Returns the DER certificate chain (RFC 9360), leaf first, or `None` if it is missing or malformed.
+    ///
+    /// The chain must be in the protected header, unless the protected header contains the leaf's thumbprint. In that
+    /// case, the chain can be in the unprotected header (RFC 9943).
     #[must_use]
     pub fn x5chain(&self) -> Option<Vec<&[u8]>> {
         if let Some(chain) = self.labelled(X5CHAIN) {
@@ -57,19 +59,19 @@ impl Sign1 {
         }
     }
 
-    /// Returns the hash algorithm of a COSE Hash Envelope, if the protected header names one.
+    /// Returns the hash algorithm of a COSE Hash Envelope, if the protected header specifies it.
     #[must_use]
     pub fn preimage_hash(&self) -> Option<i64> {
         self.labelled(PREIMAGE_HASH)?.as_integer()?.try_into().ok()
     }
 
-    /// Returns the content type of the hashed content of a COSE Hash Envelope, if it is text.
+    /// Returns the content type of the data hashed in a COSE Hash Envelope, if the type is a string.
     #[must_use]
     pub fn preimage_content_type(&self) -> Option<&str> {
         self.labelled(PREIMAGE_CONTENT_TYPE)?.as_text()
     }
 
-    /// Returns whether the protected header has CWT claims (RFC 9597).
+    /// Returns whether the protected header contains CWT claims (RFC 9597).
     #[must_use]
     pub fn has_cwt_claims(&self) -> bool {
         self.labelled(CWT_CLAIMS).is_some()
@@ -87,19 +89,19 @@ impl Sign1 {
         self.claim(&Value::from(SUB))?.as_text()
     }
 
-    /// Returns an unsigned integer in the CWT claims, under a text label.
+    /// Returns the CWT claim `name` as an unsigned integer.
     #[must_use]
     pub fn claimed_number(&self, name: &str) -> Option<u64> {
         self.claim(&Value::from(name))?.as_integer()?.try_into().ok()
     }
 
-    /// Returns a text in the CWT claims, under a text label.
+    /// Returns the CWT claim `name` as a string.
     #[must_use]
     pub fn claimed_text(&self, name: &str) -> Option<&str> {
         self.claim(&Value::from(name))?.as_text()
     }
 
-    /// Returns whether the CWT claims have a text label, once or several times.
+    /// Returns whether the CWT claim `name` appears at least once.
     #[must_use]
     pub fn has_claim(&self, name: &str) -> bool {
         let claims = self.labelled(CWT_CLAIMS).and_then(Value::as_map);
@@ -109,7 +111,7 @@ impl Sign1 {
             .any(|(label, _)| label.as_text() == Some(name))
     }
 
-    /// Returns a CWT claim. Duplicate labels are ambiguous and count as absent.
+    /// Returns a CWT claim. A duplicated claim is ambiguous, so it is treated as missing.
     fn claim(&self, name: &Value) -> Option<&Value> {
         let mut found = self
             .labelled(CWT_CLAIMS)?
@@ -134,7 +136,7 @@ impl Sign1 {
             .map(|(_, value)| value)
     }
 
-    /// Returns whether the message has headers that the receiver must understand (RFC 9052, `crit`), and that are not processed here.
+    /// Returns whether the message marks any header as critical (RFC 9052, `crit`) that this crate does not process.
     #[must_use]
     pub fn has_critical_headers(&self) -> bool {
         let is_processed = |label: &RegisteredLabelWithPrivate<iana::HeaderParameter>| match label {
@@ -144,16 +146,17 @@ impl Sign1 {
         !self.inner.protected.header.crit.iter().all(is_processed)
     }
 
-    /// Verifies the signature of a message with an attached payload, signed with RSASSA-PSS (RFC 8230), ECDSA or Ed25519.
+    /// Verifies the signature of a message with an attached payload. Supports RSASSA-PSS (RFC 8230), ECDSA and Ed25519.
     ///
     /// # Errors
-    /// [`CryptoError::Cose`] for a detached payload or an unsupported algorithm, [`CryptoError::Signature`].
+    /// Returns [`CryptoError::Cose`] for a detached payload or an unsupported algorithm, and [`CryptoError::Signature`]
+    /// for an invalid signature.
     pub fn verify_peer(&self, key: &PeerPublicKey) -> Result<()> {
         let scheme = match self.algorithm() {
             Some(-37) => Scheme::RsaPss(Hash::Sha256),
             Some(-38) => Scheme::RsaPss(Hash::Sha384),
             Some(-39) => Scheme::RsaPss(Hash::Sha512),
-            // EdDSA (RFC 9053 section 2.2), and its name with the curve (RFC 9864).
+            // -8 is EdDSA (RFC 9053 section 2.2), and -19 is the curve-specific Ed25519 (RFC 9864).
             Some(-8 | -19) => Scheme::Ed25519,
             Some(-7 | -35 | -36 | -9 | -51 | -52) => {
                 return key
@@ -179,7 +182,7 @@ impl Sign1 {
     /// Renamed to [`Self::verify_peer`].
     ///
     /// # Errors
-    /// As [`Self::verify_peer`].
+    /// See [`Self::verify_peer`].
     #[deprecated(note = "renamed to verify_peer")]
     pub fn verify_foreign(&self, key: &PeerPublicKey) -> Result<()> {
         self.verify_peer(key)

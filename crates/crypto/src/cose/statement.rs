@@ -1,4 +1,4 @@
-//! Signed statements about artifacts (SCITT architecture, RFC 9943), and public keys as a COSE key set.
+//! Signed statements about artefacts (SCITT architecture, RFC 9943), and the encoding of public keys as a COSE key set.
 
 use coset::{
     CoseSign1Builder, HeaderBuilder,
@@ -12,12 +12,12 @@ use super::{
 };
 use crate::{Certificate, CryptoError, Curve, PublicKey, Result, sha256};
 
-/// COSE algorithm SHA-256.
+/// The COSE algorithm ID for SHA-256.
 const SHA256: i64 = -16;
-/// COSE algorithms of digests (RFC 9054) with the lengths of these in bytes: SHA-256, SHA-384, SHA-512.
+/// COSE algorithm IDs (RFC 9054) and digest lengths in bytes for SHA-256, SHA-384 and SHA-512.
 const DIGESTS: [(i64, usize); 3] = [(SHA256, 32), (-43, 48), (-44, 64)];
 
-/// Returns the COSE algorithm of digests with this length in bytes.
+/// Returns the COSE ID of the hash algorithm whose digests are `length` bytes long.
 #[must_use]
 pub fn digest_algorithm(length: usize) -> Option<i64> {
     DIGESTS
@@ -26,7 +26,7 @@ pub fn digest_algorithm(length: usize) -> Option<i64> {
         .map(|(algorithm, _)| *algorithm)
 }
 
-/// Returns the length in bytes of digests by this COSE algorithm.
+/// Returns the digest length in bytes for a COSE hash algorithm ID.
 #[must_use]
 pub fn digest_length(algorithm: i64) -> Option<usize> {
     DIGESTS
@@ -35,31 +35,31 @@ pub fn digest_length(algorithm: i64) -> Option<usize> {
         .map(|(_, length)| *length)
 }
 
-/// Header in which an issuer describes the payload of a statement.
+/// The protected header of a signed statement, in which the issuer describes the payload.
 #[derive(Debug, Clone, Copy)]
 pub struct StatementHeader<'a> {
-    /// The issuer, a did:x509 that the certificates resolve.
+    /// The issuer, as a did:x509 identifier that resolves against `chain`.
     pub issuer: &'a str,
-    /// The artifact or its product line, which some tools call feed.
+    /// The artefact or its product line, which some tools call the feed.
     pub subject: &'a str,
-    /// Time of signing, in seconds since 1970.
+    /// The signing time, in seconds since the Unix epoch.
     pub issued_at: i64,
-    /// The security version, which only increases.
+    /// The security version number, which only increases.
     pub svn: Option<u64>,
-    /// The content type of the payload, or of what it is the digest of.
+    /// The payload's content type. If the payload is a digest, this is the type of the hashed content.
     pub content_type: &'a str,
-    /// Hash function of a payload that is a digest, as a COSE algorithm.
+    /// The COSE hash algorithm ID, if the payload is a digest.
     pub hash: Option<i64>,
-    /// The certificates, the signer's first.
+    /// The certificate chain, starting with the signer's certificate.
     pub chain: &'a [Certificate],
 }
 
 impl StatementHeader<'_> {
-    /// Signs a payload. `sign` returns the signature r ‖ s of its argument by a key on `curve`, with the hash that belongs to the
-    /// curve.
+    /// Signs a payload. The `sign` callback must sign its argument with a key on `curve`, using that curve's hash
+    /// function, and return the signature as r ‖ s.
     ///
     /// # Errors
-    /// If signing fails.
+    /// Fails if signing fails.
     pub fn sign(&self, curve: Curve, payload: &[u8], sign: impl FnOnce(&[u8]) -> Result<Vec<u8>>) -> Result<Vec<u8>> {
         let signer = self.chain.first().ok_or(CryptoError::Signing)?;
         let mut claims = vec![
@@ -89,10 +89,10 @@ impl StatementHeader<'_> {
     }
 }
 
-/// Encodes public keys as a COSE_KeySet (RFC 9052 section 7), in which each has the id that CCF's receipts name it by.
+/// Encodes public keys as a COSE_KeySet (RFC 9052 section 7). Each key's ID matches the key ID used in CCF receipts.
 ///
 /// # Errors
-/// [`CryptoError::Cose`] if it cannot be encoded.
+/// Returns [`CryptoError::Cose`] if CBOR encoding fails.
 pub fn key_set(keys: &[PublicKey]) -> Result<Vec<u8>> {
     to_bytes(&Value::Array(keys.iter().map(cose_key).collect()))
 }
@@ -100,7 +100,7 @@ pub fn key_set(keys: &[PublicKey]) -> Result<Vec<u8>> {
 /// Encodes a public key as a COSE_Key.
 ///
 /// # Errors
-/// As [`key_set`].
+/// Fails in the same cases as [`key_set`].
 pub fn single_key(key: &PublicKey) -> Result<Vec<u8>> {
     to_bytes(&cose_key(key))
 }
@@ -122,10 +122,10 @@ fn cose_key(key: &PublicKey) -> Value {
     ])
 }
 
-/// Encodes a map of texts.
+/// Encodes string pairs as a CBOR map.
 ///
 /// # Errors
-/// As [`key_set`].
+/// Fails in the same cases as [`key_set`].
 pub fn text_map(members: &[(&str, &str)]) -> Result<Vec<u8>> {
     let members = members
         .iter()
@@ -133,10 +133,10 @@ pub fn text_map(members: &[(&str, &str)]) -> Result<Vec<u8>> {
     to_bytes(&Value::Map(members.collect()))
 }
 
-/// Encodes an error as concise problem details (RFC 9290).
+/// Encodes an error as Concise Problem Details (RFC 9290).
 ///
 /// # Errors
-/// As [`key_set`].
+/// Fails in the same cases as [`key_set`].
 pub fn problem_details(title: &str, detail: &str) -> Result<Vec<u8>> {
     let members = vec![
         (Value::from(-1), Value::from(title)),

@@ -1,5 +1,5 @@
-//! Transparent statements: messages with receipts of the ledgers that have registered them (SCITT architecture, COSE Receipts),
-//! and the public keys of such ledgers.
+//! Transparent statements, which are signed statements that carry receipts from the ledgers that registered them (SCITT
+//! architecture, COSE Receipts). Also parses those ledgers' public keys.
 
 use coset::{
     CoseSign1, Header, Label,
@@ -9,32 +9,35 @@ use coset::{
 use super::{Sign1, VDS, encode};
 use crate::{CryptoError, Curve, Digest, PublicKey, Result, sha256, sha256_parts};
 
-/// Label of the receipts in the unprotected header of a statement.
+/// Label of the unprotected header that holds a statement's receipts.
 const RECEIPTS: i64 = 394;
-/// Label of the proofs in the unprotected header of a receipt. Nodes of CCF 7 look for the receipts of a statement there, too.
+/// Label of the unprotected header that holds a receipt's proofs. CCF 7 nodes also look for a statement's receipts
+/// under this label.
 const PROOFS: i64 = 396;
-/// Label of inclusion proofs among the proofs.
+/// Key for inclusion proofs in a receipt's proof map.
 const INCLUSION: i64 = -1;
-/// Maximum number of steps from a leaf to the root.
+/// Maximum length of a Merkle path.
 const MAX_PATH: usize = 64;
 /// Maximum number of proofs in a receipt.
 const MAX_PROOFS: usize = 8;
 
-/// Proof that a CCF ledger has a transaction: the parts of its leaf, and the path to the root of the tree.
+/// A Merkle proof that a CCF ledger contains a transaction. It consists of the leaf's components and the path to the
+/// root.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InclusionProof {
     /// SHA-256 of the write set.
     pub write_set_digest: Digest,
-    /// Text that names the transaction, `ce:VIEW.SEQNO:…`.
+    /// A string that identifies the transaction, in the form `ce:VIEW.SEQNO:…`.
     pub commit_evidence: String,
-    /// Digest of the claims of the application, such as a registered statement.
+    /// Digest of the application's claims, such as a registered statement.
     pub claims_digest: Digest,
-    /// For each step, whether the sibling is the left child, and its hash.
+    /// The Merkle path. Each step holds a flag that is true if the sibling is on the left, and the sibling's hash.
     pub path: Vec<(bool, Digest)>,
 }
 
 impl Sign1 {
-    /// Returns the receipts of a statement, each a message of its own. An entry that is no byte string is empty.
+    /// Returns the statement's receipts, each an encoded COSE message. An entry that is not a byte string is returned
+    /// as an empty slice.
     #[must_use]
     pub fn receipts(&self) -> Vec<&[u8]> {
         let lists = [RECEIPTS, PROOFS].map(|label| self.unprotected(label).and_then(Value::as_array));
@@ -44,10 +47,10 @@ impl Sign1 {
             .collect()
     }
 
-    /// Returns the statement that a ledger has registered: the message with an empty unprotected header.
+    /// Encodes the statement in the form that a ledger registers, which has an empty unprotected header.
     ///
     /// # Errors
-    /// [`CryptoError::Cose`] for headers that cannot be encoded.
+    /// Returns [`CryptoError::Cose`] if the headers cannot be encoded.
     pub fn registered(&self) -> Result<Vec<u8>> {
         encode(CoseSign1 {
             unprotected: Header::default(),
@@ -55,10 +58,10 @@ impl Sign1 {
         })
     }
 
-    /// Returns the statement with these receipts in its unprotected header, in place of those that it has.
+    /// Encodes the statement with `receipts` in its unprotected header, replacing any existing receipts.
     ///
     /// # Errors
-    /// [`CryptoError::Cose`] for headers that cannot be encoded.
+    /// Returns [`CryptoError::Cose`] if the headers cannot be encoded.
     pub fn with_receipts(&self, receipts: &[Vec<u8>]) -> Result<Vec<u8>> {
         let list = receipts.iter().cloned().map(Value::Bytes).collect();
         let mut unprotected = self.inner.unprotected.clone();
@@ -71,13 +74,13 @@ impl Sign1 {
         })
     }
 
-    /// Returns whether a receipt is of CCF's ledger, and not of another data structure.
+    /// Returns whether this receipt declares a CCF ledger as its verifiable data structure.
     #[must_use]
     pub fn is_of_ccf_ledger(&self) -> bool {
         self.labelled(VDS.0) == Some(&Value::from(VDS.1))
     }
 
-    /// Returns the inclusion proofs of a receipt of CCF's ledger; `None` if one is malformed, or there is none.
+    /// Returns the inclusion proofs in a CCF receipt, or `None` if there are no proofs or any proof is malformed.
     #[must_use]
     pub fn inclusion_proofs(&self) -> Option<Vec<InclusionProof>> {
         let proofs = field(self.unprotected(PROOFS)?.as_map()?, INCLUSION)?.as_array()?;
@@ -99,7 +102,7 @@ impl Sign1 {
 }
 
 impl InclusionProof {
-    /// Returns the root of the tree to which the path leads.
+    /// Computes the Merkle root from the leaf and the path.
     #[must_use]
     pub fn root(&self) -> Digest {
         let evidence = sha256(self.commit_evidence.as_bytes());
@@ -113,7 +116,7 @@ impl InclusionProof {
         })
     }
 
-    /// Parses a proof; `None` if it is malformed.
+    /// Parses a CBOR-encoded proof, returning `None` if it is malformed.
     #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let mut rest = bytes;
@@ -149,10 +152,10 @@ fn field(map: &[(Value, Value)], label: i64) -> Option<&Value> {
         .map(|(_, value)| value)
 }
 
-/// Returns an ECDSA key from a COSE_Key (RFC 9053 section 7.1.1).
+/// Parses an ECDSA public key from a COSE_Key (RFC 9053 section 7.1.1).
 ///
 /// # Errors
-/// [`CryptoError::Cose`] for a key of another kind, [`CryptoError::Key`] for a point that is not on its curve.
+/// Returns [`CryptoError::Cose`] for any other key type, or [`CryptoError::Key`] if the point is not on the curve.
 pub fn ec_key(key: &Value) -> Result<PublicKey> {
     let fields = key.as_map().map(Vec::as_slice).unwrap_or_default();
     let number = |label| field(fields, label).and_then(Value::as_integer).map(i128::from);

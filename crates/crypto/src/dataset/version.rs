@@ -9,18 +9,19 @@ use serde_json::{Value, json};
 
 use crate::{Digest, Hasher, sha256};
 
-/// Smallest piece, in bytes.
+/// Minimum chunk size, in bytes.
 const MIN_PIECE: u64 = 1 << 20;
 
-/// Most pieces, so that their digests fit into a secret. Longer files have longer pieces.
+/// Maximum number of chunks, chosen so that their digests fit in a secret. Larger files use larger chunks.
 const MAX_PIECES: u64 = 4096;
 
-/// Beginning of what the root is computed over.
+/// Domain separation prefix for the root digest.
 const ROOT: &[u8] = b"cgs data version 1";
 
 const DIGEST: usize = 32;
 
-/// One encrypted file, by the digests of its pieces: each can be checked before a program sees it.
+/// Identifies one encrypted file by the digests of its chunks, so that each chunk can be verified before a workload
+/// reads it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct DataVersion {
     length: u64,
@@ -28,19 +29,19 @@ pub struct DataVersion {
     digests: Vec<Digest>,
 }
 
-/// The fault of a file that is not the granted version. It is the cause of an [`io::Error`].
+/// Describes how a file differs from the granted version. It is returned inside an [`io::Error`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ExchangedData {
-    /// The file has another length.
+    /// The file's length differs from the granted version.
     #[error("the file is {found} bytes long, but the granted version is {granted} bytes long")]
     Length {
-        /// Length of the file.
+        /// The file's actual length, in bytes.
         found: u64,
-        /// Length of the version.
+        /// The granted version's length, in bytes.
         granted: u64,
     },
-    /// A piece differs.
+    /// The chunk that starts at this byte offset differs from the granted version.
     #[error("the file differs from the granted version, starting at byte {0}")]
     Piece(u64),
 }
@@ -52,10 +53,10 @@ impl From<ExchangedData> for io::Error {
 }
 
 impl DataVersion {
-    /// Reads a file of a known length.
+    /// Computes the version of a file that is `length` bytes long.
     ///
     /// # Errors
-    /// Those of the reader, and if the file has another length.
+    /// Fails if reading fails or the file's actual length differs from `length`.
     pub fn of(mut file: impl Read, length: u64) -> io::Result<Self> {
         let piece = piece_of(length);
         let mut digests = Vec::new();
@@ -78,7 +79,7 @@ impl DataVersion {
         Ok(Self { length, piece, digests })
     }
 
-    /// Returns the digest that names this version.
+    /// Returns the digest that identifies this version.
     #[must_use]
     pub fn root(&self) -> Digest {
         let mut hasher = Hasher::default();
@@ -110,7 +111,7 @@ impl DataVersion {
     }
 }
 
-/// Returns the length of the pieces of a file.
+/// Returns the chunk size for a file of `length` bytes.
 fn piece_of(length: u64) -> u64 {
     length.div_ceil(MAX_PIECES).next_power_of_two().max(MIN_PIECE)
 }
@@ -121,22 +122,22 @@ impl fmt::Debug for DataVersion {
     }
 }
 
-/// Reads a file that must have a version, in the memory of one piece.
+/// A reader that verifies a file against a [`DataVersion`], holding one chunk in memory at a time.
 #[derive(Debug)]
 pub struct VersionedFile<R> {
     file: R,
     version: Arc<DataVersion>,
     position: u64,
-    /// Number of the piece in memory.
+    /// Index of the chunk that is currently in memory.
     present: Option<u64>,
     piece: Vec<u8>,
 }
 
 impl<R: Read + Seek> VersionedFile<R> {
-    /// Begins to read a file of a known length.
+    /// Wraps a file that is `length` bytes long.
     ///
     /// # Errors
-    /// [`ExchangedData`] if the version has another length.
+    /// Returns [`ExchangedData`] if `length` does not match the version.
     pub fn new(file: R, length: u64, version: Arc<DataVersion>) -> io::Result<Self> {
         if length != version.length {
             let granted = version.length;
@@ -151,7 +152,7 @@ impl<R: Read + Seek> VersionedFile<R> {
         })
     }
 
-    /// Reads the piece at the present position, and checks it.
+    /// Reads and verifies the chunk with index `number`, unless it is already in memory.
     fn load(&mut self, number: u64) -> io::Result<()> {
         if self.present == Some(number) {
             return Ok(());

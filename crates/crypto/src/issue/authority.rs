@@ -1,5 +1,8 @@
-//! Further issuers: the certificate authority of a contract, which certifies clean rooms; the authority that pods trust, which
-//! certifies the service; and a recovered service, which certifies its earlier key.
+//! Additional certificate issuers:
+//!
+//! - A contract's CA, which certifies clean rooms.
+//! - The CA that pods trust, which certifies the service.
+//! - A recovered service, which certifies its previous key.
 
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose,
@@ -13,7 +16,7 @@ use crate::{Certificate, PeerPublicKey, PublicKey, Result, SigningKey, issue, ra
 /// Length of a serial number in bytes.
 const SERIAL: usize = 16;
 
-/// Validity of a certificate, both ends included, in seconds since 1970.
+/// A certificate's validity period, in seconds since the Unix epoch. Both ends are inclusive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Period {
     /// First second of validity.
@@ -29,7 +32,7 @@ pub struct Leaf {
     params: CertificateParams,
 }
 
-/// Derives a serial number: positive, and of full length.
+/// Derives a positive, full-length serial number from random bytes.
 #[must_use]
 pub fn serial_from(random: &[u8; 32]) -> [u8; SERIAL] {
     let mut serial = [0; SERIAL];
@@ -40,20 +43,20 @@ pub fn serial_from(random: &[u8; 32]) -> [u8; SERIAL] {
     serial
 }
 
-/// Creates the self-signed certificate of an authority that issues leaf certificates only. It has `keyUsage`, which RFC
-/// 5280 section 4.2.1.3 requires of authorities and strict verifiers enforce (`X509_V_FLAG_X509_STRICT`, the default
-/// since Python 3.13).
+/// Creates a self-signed certificate for a CA that issues only leaf certificates. It includes `keyUsage`, which RFC
+/// 5280 section 4.2.1.3 requires for CAs and strict verifiers enforce (`X509_V_FLAG_X509_STRICT`, the default since
+/// Python 3.13).
 ///
 /// # Errors
-/// [`CryptoError::Certificate`](crate::CryptoError::Certificate) for a date that X.509 cannot express.
+/// Returns [`CryptoError::Certificate`](crate::CryptoError::Certificate) if a date cannot be represented in X.509.
 pub fn authority(key: &SigningKey, common_name: &str, period: Period, serial: &[u8; SERIAL]) -> Result<Certificate> {
     self_signed_authority(key, common_name, period, serial, 0)
 }
 
-/// Creates the self-signed certificate of an authority that certifies services, which certify their nodes.
+/// Creates a self-signed certificate for a CA that certifies services, which in turn certify their nodes.
 ///
 /// # Errors
-/// As [`authority`].
+/// Fails in the same cases as [`authority`].
 pub fn authority_of_services(
     key: &SigningKey,
     common_name: &str,
@@ -63,7 +66,7 @@ pub fn authority_of_services(
     self_signed_authority(key, common_name, period, serial, 1)
 }
 
-/// `issuers` is the most that can stand between the authority and a leaf.
+/// Creates a self-signed CA certificate that allows at most `issuers` intermediate CAs between it and a leaf.
 fn self_signed_authority(
     key: &SigningKey,
     common_name: &str,
@@ -78,11 +81,11 @@ fn self_signed_authority(
     finish(params.self_signed(&key_pair(key)?))
 }
 
-/// Issues the certificate of a key that signs releases of software.
+/// Issues a code-signing certificate for a key that signs software versions.
 ///
 /// # Errors
-/// [`CryptoError::Certificate`](crate::CryptoError::Certificate) for a name or date that X.509 cannot express, or if `certificate` is
-/// not for the `authority` key.
+/// Returns [`CryptoError::Certificate`](crate::CryptoError::Certificate) if the name or a date cannot be represented in
+/// X.509, or `certificate` does not match the `authority` key.
 pub fn signer(
     key: &PublicKey,
     common_name: &str,
@@ -99,12 +102,13 @@ pub fn signer(
 }
 
 impl Leaf {
-    /// Validates a request: a public key (PEM), a subject like `CN=a,O=b`, and alternative names like `dNSName:a` or
-    /// `iPAddress:1.2.3.4`. The certificate is valid for TLS servers and clients (`extendedKeyUsage`).
+    /// Validates a request that consists of a PEM public key, a subject such as `CN=a,O=b`, and alternative names such
+    /// as `dNSName:a` or `iPAddress:1.2.3.4`. The certificate's `extendedKeyUsage` will allow both TLS server and
+    /// client authentication.
     ///
     /// # Errors
-    /// [`CryptoError::Key`](crate::CryptoError::Key) or
-    /// [`CryptoError::Certificate`](crate::CryptoError::Certificate) for a key or a name that cannot be certified.
+    /// Returns [`CryptoError::Key`](crate::CryptoError::Key) or
+    /// [`CryptoError::Certificate`](crate::CryptoError::Certificate) if the key or a name cannot be certified.
     pub fn new(public_key: &str, subject: &str, names: &[String]) -> Result<Self> {
         let mut params = CertificateParams::default();
         params.distinguished_name = subject::parse(subject)?;
@@ -118,11 +122,11 @@ impl Leaf {
         })
     }
 
-    /// Issues the certificate.
+    /// Issues the leaf certificate, signed by `authority`.
     ///
     /// # Errors
-    /// [`CryptoError::Certificate`](crate::CryptoError::Certificate) for a date that X.509 cannot express, or if
-    /// `certificate` is not for the `authority` key.
+    /// Returns [`CryptoError::Certificate`](crate::CryptoError::Certificate) if a date cannot be represented in X.509,
+    /// or `certificate` does not match the `authority` key.
     pub fn endorse(
         mut self,
         period: Period,
@@ -148,23 +152,23 @@ fn params(period: Period, serial: &[u8; SERIAL]) -> Result<CertificateParams> {
     Ok(params)
 }
 
-// Recovered services, which have another key.
+// Certificates for a recovered service, which has a new key.
 
-/// Creates the self-signed certificate of a recovered service: for its new key, with the subject of the earlier
-/// certificate.
+/// Creates the self-signed certificate for a recovered service, using its new key and the previous certificate's
+/// subject.
 ///
 /// # Errors
-/// [`crate::CryptoError::Certificate`] for a subject or date that X.509 cannot express.
+/// Returns [`crate::CryptoError::Certificate`] if the subject or a date cannot be represented in X.509.
 pub fn successor_certificate(key: &SigningKey, earlier: &Certificate, validity: Validity) -> Result<Certificate> {
     of_service(key, issue::subject_of(earlier)?, validity)
 }
 
-/// Certifies the key of an earlier service with the key of the current one, as in `service_endorsements` of CCF's
-/// receipts: with the subject that issued the certificates of the earlier nodes, and the validity of the current
-/// certificate.
+/// Certifies a previous service key with the current service key, as in the `service_endorsements` of CCF receipts. The
+/// result has the subject that issued the previous nodes' certificates, and the current certificate's validity period.
 ///
 /// # Errors
-/// [`crate::CryptoError::Certificate`] if `current` is not for this key, or the subject cannot be encoded again.
+/// Returns [`crate::CryptoError::Certificate`] if `current` does not match the `service` key, or the subject cannot be
+/// re-encoded.
 pub fn endorse_earlier_service(
     earlier: &Certificate,
     service: &SigningKey,
@@ -177,11 +181,12 @@ pub fn endorse_earlier_service(
     certify_service(earlier, period, service, current)
 }
 
-/// Certifies the key of a service under the subject of its own certificate. So it issued the certificates of its nodes for clients
-/// that trust the `issuer`, too.
+/// Cross-signs a service certificate with `issuer`, preserving its key and subject. Clients that trust `issuer` can
+/// then verify the service's node certificates.
 ///
 /// # Errors
-/// [`crate::CryptoError::Certificate`] if `certificate` is not for the `issuer` key, or the subject cannot be encoded again.
+/// Returns [`crate::CryptoError::Certificate`] if `certificate` does not match the `issuer` key, or the subject cannot
+/// be re-encoded.
 pub fn certify_service(
     service: &Certificate,
     period: Period,
@@ -218,7 +223,7 @@ mod tests {
         (key, certificate)
     }
 
-    /// Returns the object identifier of each extension, and whether it is critical.
+    /// Returns each extension's OID and whether it is critical.
     fn extensions(certificate: &Certificate) -> Vec<(String, bool)> {
         let (_, parsed) = x509_parser::parse_x509_certificate(certificate.der()).unwrap();
         let mut all: Vec<_> = parsed

@@ -8,12 +8,12 @@ use crate::{Certificate, CryptoError, PublicKey, Result, SigningKey, pem_file};
 
 const REQUEST_TAG: &str = "CERTIFICATE REQUEST";
 
-/// Endorses a PEM certificate signing request (RFC 2986): its key, subject and alternative names. Other requested
-/// extensions are ignored.
+/// Issues a certificate for the key, subject and alternative names in a PEM certificate signing request (RFC 2986).
+/// Other requested extensions are ignored.
 ///
 /// # Errors
-/// [`CryptoError::Certificate`] for a request that cannot be parsed, is not signed with its own key (P-256 or P-384),
-/// or contains unknown extensions; also if `service_certificate` is not for this key.
+/// Returns [`CryptoError::Certificate`] if the request cannot be parsed, is not signed with its own key (P-256 or
+/// P-384) or contains unknown extensions, or if `service_certificate` does not match the `service` key.
 pub fn endorse_request(
     request: &str,
     validity: Validity,
@@ -24,18 +24,18 @@ pub fn endorse_request(
     endorse(&key, name, names, validity, service, service_certificate)
 }
 
-/// Returns the key of a PEM certificate signing request, whose signature is verified.
+/// Verifies a PEM certificate signing request and returns its public key.
 ///
 /// # Errors
-/// [`CryptoError::Certificate`] as for [`endorse_request`].
+/// Returns [`CryptoError::Certificate`] for an invalid request, as [`endorse_request`] does.
 pub fn requested_key(request: &str) -> Result<PublicKey> {
     SigningRequest::from_pem(request).map(|request| request.key)
 }
 
-/// Creates a certificate signing request (RFC 2986) for a node key, as PEM.
+/// Creates a PEM certificate signing request (RFC 2986) for a node key.
 ///
 /// # Errors
-/// As [`service_certificate`](super::service_certificate).
+/// Fails in the same cases as [`service_certificate`](super::service_certificate).
 pub fn signing_request(key: &SigningKey, common_name: &str, names: &[String]) -> Result<String> {
     let mut params = CertificateParams::default();
     params.distinguished_name = distinguished_name(common_name);
@@ -47,7 +47,8 @@ pub fn signing_request(key: &SigningKey, common_name: &str, names: &[String]) ->
         .map(lf)
 }
 
-/// The supported contents of a certificate signing request (RFC 2986), whose signature proves possession of the key.
+/// The supported fields of a certificate signing request (RFC 2986). The request's signature proves possession of the
+/// private key.
 struct SigningRequest {
     key: PublicKey,
     name: DistinguishedName,
@@ -65,7 +66,7 @@ impl SigningRequest {
             )));
         }
         let key = key_in_request(block.contents())?;
-        // Verifies the signature.
+        // `from_der` also verifies the request's signature.
         let asked = CertificateSigningRequestParams::from_der(&block.contents().into()).map_err(refused)?;
         Ok(Self {
             key,
@@ -75,7 +76,7 @@ impl SigningRequest {
     }
 }
 
-/// Returns the key as encoded in the request, so that its curve does not depend on the signature algorithm.
+/// Reads the public key directly from the request, so that its curve is not inferred from the signature algorithm.
 fn key_in_request(der: &[u8]) -> Result<PublicKey> {
     let (rest, request) = X509CertificationRequest::from_der(der).map_err(refused)?;
     if !rest.is_empty() {

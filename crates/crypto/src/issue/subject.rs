@@ -1,5 +1,5 @@
-//! Subjects and validity periods of new certificates. RFC 5280 appendix A gives each attribute of a subject a string type
-//! and a length; strict verifiers refuse certificates that differ.
+//! Subjects and validity periods for new certificates. RFC 5280 appendix A specifies a string type and maximum length
+//! for each subject attribute, and strict verifiers reject certificates that violate them.
 
 use rcgen::{DistinguishedName, DnType, DnValue};
 use time::{OffsetDateTime, PrimitiveDateTime, format_description::BorrowedFormatItem, macros::format_description};
@@ -7,25 +7,25 @@ use time::{OffsetDateTime, PrimitiveDateTime, format_description::BorrowedFormat
 use super::failed;
 use crate::{CryptoError, Result};
 
-/// Two-digit years stand for 1950 to 2049 (RFC 5280 section 4.1.2.5.1).
+/// Two-digit years represent 1950 to 2049 (RFC 5280 section 4.1.2.5.1).
 const CENTURY_BEGINS: u32 = 50;
 
 const SPACED: &[BorrowedFormatItem<'_>] = format_description!("[year]-[month]-[day] [hour]:[minute]:[second]");
 
 const COMPACT: &[BorrowedFormatItem<'_>] = format_description!("[year][month][day][hour][minute][second]Z");
 
-/// The values that an attribute may have.
+/// The encoding and length limit of a subject attribute.
 enum Form {
-    /// A code of two letters, as `PrintableString`.
+    /// A two-letter country code, encoded as `PrintableString`.
     Country,
-    /// So many characters at most, as `UTF8String`.
+    /// A `UTF8String` with at most the given number of characters.
     Text(usize),
 }
 
-/// Creates a subject that has only a common name, with or without `CN=` before it.
+/// Creates a subject that contains only a common name. A `CN=` prefix on `name` is optional.
 ///
 /// # Errors
-/// [`CryptoError::Certificate`] for a name without or with more than 64 characters.
+/// Returns [`CryptoError::Certificate`] if the name is empty or longer than 64 characters.
 pub(super) fn of_common_name(name: &str) -> Result<DistinguishedName> {
     let mut subject = DistinguishedName::new();
     subject.push(
@@ -35,10 +35,10 @@ pub(super) fn of_common_name(name: &str) -> Result<DistinguishedName> {
     Ok(subject)
 }
 
-/// Parses a subject like `CN=a,O=b`. Of a repeated attribute type the last value counts.
+/// Parses a subject such as `CN=a,O=b`. If an attribute is repeated, the last value wins.
 ///
 /// # Errors
-/// [`CryptoError::Certificate`] for another form, an unknown attribute, or a value that the attribute cannot have.
+/// Returns [`CryptoError::Certificate`] for invalid syntax, an unknown attribute or an invalid attribute value.
 pub(super) fn parse(text: &str) -> Result<DistinguishedName> {
     let mut subject = DistinguishedName::new();
     for part in text.split(',') {
@@ -90,21 +90,21 @@ fn encode(name: &str, form: &Form, value: &str) -> Result<DnValue> {
 
 // Validity periods.
 
-/// Validity of a certificate: its start and length.
+/// A certificate's validity period, given as a start time and a duration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Validity {
-    /// Start in seconds since 1970.
+    /// The start time, in seconds since the Unix epoch.
     pub from: i64,
-    /// Length in days.
+    /// The duration, in days.
     pub days: u32,
 }
 
 impl Validity {
-    /// Parses a start time in one of the formats of CCF's governance, always UTC: `YYYY-MM-DD HH:MM:SS`, or as in X.509
-    /// `YYMMDDHHMMSSZ` (1950 to 2049) or `YYYYMMDDHHMMSSZ`.
+    /// Creates a validity period from a UTC start time in one of the formats that CCF governance accepts:
+    /// `YYYY-MM-DD HH:MM:SS`, or the X.509 forms `YYMMDDHHMMSSZ` (1950 to 2049) and `YYYYMMDDHHMMSSZ`.
     ///
     /// # Errors
-    /// [`CryptoError::Certificate`] for another format, or for zero days.
+    /// Returns [`CryptoError::Certificate`] if the format is not recognised or `days` is zero.
     pub fn starting(from: &str, days: u32) -> Result<Self> {
         let refused = || {
             let forms = "YYYY-MM-DD HH:MM:SS or YYMMDDHHMMSSZ";

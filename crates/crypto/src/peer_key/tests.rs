@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::{SigningKey, Zeroizing, issue, wrap::generate_rsa_pair};
 
-/// One scheme for each kind of key, all with SHA-256.
+/// One scheme for each key type, using SHA-256 wherever the hash is selectable.
 const SCHEMES: [Scheme; 6] = [
     Scheme::RS256,
     Scheme::RsaPss(Hash::Sha256),
@@ -94,7 +94,7 @@ fn ecdsa_with_key_or_certificate() {
 
 #[test]
 fn ecdsa_on_p384_with_sha_256() {
-    // Made with OpenSSL: dgst -sha256 -sign, the two numbers padded to 48 bytes.
+    // The signature was generated with `openssl dgst -sha256 -sign`, then r and s were each padded to 48 bytes.
     let key = include_str!("p384.pem");
     let signature = hex::decode(include_str!("p384.sig").trim()).unwrap();
     check(Scheme::EcdsaFixed(Curve::P384, Hash::Sha256), key, &signature);
