@@ -1,20 +1,21 @@
-//! File system abstraction for durable data, with a real and a simulated implementation.
+//! A file system abstraction for durable data, with a real and a simulated implementation.
 //!
 //! All data that must survive a power loss goes through [`Disk`]. The same code runs on [`RealDisk`] in production and
-//! on [`SimDisk`] in tests, which reproduces any permitted crash from a seed.
+//! on [`SimDisk`] in tests. The simulator can reproduce any permitted crash outcome from a seed.
 //!
-//! The guarantees are those of POSIX and no more:
+//! Only the POSIX guarantees apply:
 //!
-//! - File content is durable after [`DiskFile::sync_data`] or [`DiskFile::sync_all`]. Before that, any part of any
-//!   write may or may not survive, in any order.
-//! - The name of a file (created, renamed, removed) is durable after [`Disk::sync_dir`] of its directory. Syncing the
-//!   file does not cover its name.
-//! - **After a failed sync the durable content is unknown.** The kernel may have dropped the dirty pages and report
-//!   success for the next sync. The file handle is poisoned: it rejects all further writes and syncs. The process must
-//!   stop. The next one may read content that is on no disk, so it writes what it relies on again.
+//! - File content is durable after [`DiskFile::sync_data`] or [`DiskFile::sync_all`]. Until then, any part of any write
+//!   may or may not survive, in any order.
+//! - Creating, renaming or removing a file is durable after [`Disk::sync_dir`] on its directory. Syncing the file does
+//!   not make its directory entry durable.
+//! - **After a failed sync, the durable content is unknown.** The kernel may have dropped the dirty pages, and may
+//!   report success for the next sync. The file handle is therefore poisoned and rejects all further writes and syncs,
+//!   and the process must stop. After a restart, reads may return data that never reached the disk, so the new process
+//!   must rewrite any data that it relies on.
 //!
-//! Every sync takes its purpose as the argument `what`. It appears in error messages, and tests use it to skip that
-//! sync.
+//! Every sync takes a `what` argument that describes its purpose. The description appears in error messages, and tests
+//! use it to skip that sync.
 
 #![warn(missing_docs)]
 
@@ -30,25 +31,25 @@ use std::{
 pub use real::{RealDisk, give_way};
 pub use sim::{DiskFault, SimDisk};
 
-/// Result of a file system operation.
+/// The result of a file system operation.
 pub type Result<T> = std::result::Result<T, DiskError>;
 
 /// A file system. Files are created with mode 0600, directories with 0700.
 pub trait Disk: Send + Sync + 'static {
-    /// Creates a new empty file. Its name is durable after [`Disk::sync_dir`].
+    /// Creates a new, empty file. Its directory entry is durable after [`Disk::sync_dir`].
     ///
     /// # Errors
-    /// [`DiskError::Exists`]; [`DiskError::Io`].
+    /// Returns [`DiskError::Exists`] if the path already exists, or [`DiskError::Io`].
     fn create_new(&self, path: &Path) -> Result<Box<dyn DiskFile>>;
 
-    /// Creates a file of `len` zeros in the background, in place of an existing one. `None` if this disk does nothing in the
-    /// background.
+    /// Starts creating a file of `len` zero bytes in the background, replacing any existing file. Returns `None` if
+    /// this disk does not support background work.
     fn create_ahead(&self, _path: &Path, _len: u64) -> Option<FileAhead> {
         None
     }
 
-    /// Starts to write the content of a file to the disk in the background, so that the next sync has less to do. It
-    /// guarantees nothing, and errors are left to that sync.
+    /// Starts writing a file's content to disk in the background, so that the next sync has less to do. This gives no
+    /// durability guarantee, and any error is left for that sync to report.
     fn flush_soon(&self, _path: &Path) {}
 
     /// Opens an existing file for reading and writing.
@@ -72,20 +73,21 @@ pub trait Disk: Send + Sync + 'static {
     /// Returns whether a file or directory exists.
     ///
     /// # Errors
-    /// [`DiskError::Io`] if that cannot be determined.
+    /// Returns [`DiskError::Io`] if the check itself fails.
     fn exists(&self, path: &Path) -> Result<bool>;
 
-    /// Lists the names in a directory, sorted.
+    /// Returns the names of a directory's entries in sorted order.
     ///
     /// # Errors
-    /// [`DiskError::NotFound`]; [`DiskError::Io`].
+    /// Returns [`DiskError::NotFound`] or [`DiskError::Io`].
     fn list(&self, dir: &Path) -> Result<Vec<String>>;
 
-    /// Renames a file within its directory, atomically replacing an existing file. Durable after [`Disk::sync_dir`].
+    /// Renames a file within its directory, atomically replacing any existing file. The rename is durable after
+    /// [`Disk::sync_dir`].
     ///
     /// # Errors
-    /// [`DiskError::AcrossDirectories`], since no single sync could make that durable; [`DiskError::NotFound`];
-    /// [`DiskError::Io`].
+    /// Returns [`DiskError::AcrossDirectories`] if the paths are in different directories, because no single sync could
+    /// make such a rename durable. Can also return [`DiskError::NotFound`] or [`DiskError::Io`].
     fn rename(&self, from: &Path, to: &Path) -> Result<()>;
 
     /// Removes a file. Durable after [`Disk::sync_dir`].
@@ -94,16 +96,17 @@ pub trait Disk: Send + Sync + 'static {
     /// [`DiskError::NotFound`]; [`DiskError::Io`].
     fn remove(&self, path: &Path) -> Result<()>;
 
-    /// Creates a directory with mode 0700. Durable after [`Disk::sync_dir`] of its parent.
+    /// Creates a directory with mode 0700. It is durable after [`Disk::sync_dir`] on its parent.
     ///
     /// # Errors
-    /// [`DiskError::Exists`]; [`DiskError::Io`].
+    /// Returns [`DiskError::Exists`] if the path already exists, or [`DiskError::Io`].
     fn create_dir(&self, path: &Path) -> Result<()>;
 
-    /// Creates a directory with the default mode of the process, for directories that may also hold files of others.
+    /// Creates a directory with the process's default mode. Use this for directories that may also hold other users' or
+    /// programs' files.
     ///
     /// # Errors
-    /// As [`Disk::create_dir`].
+    /// Fails in the same cases as [`Disk::create_dir`].
     fn create_shared_dir(&self, path: &Path) -> Result<()> {
         self.create_dir(path)
     }
@@ -116,51 +119,51 @@ pub trait Disk: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Returns the free space of the file system that contains a directory, in bytes; `None` if unknown.
+    /// Returns the free space in bytes on the file system that contains a directory, or `None` if it is unknown.
     ///
     /// # Errors
-    /// [`DiskError::NotFound`]; [`DiskError::Io`].
+    /// Returns [`DiskError::NotFound`] or [`DiskError::Io`].
     fn free_bytes(&self, _dir: &Path) -> Result<Option<u64>> {
         Ok(None)
     }
 
-    /// Makes the names in a directory durable. `what` is the purpose.
+    /// Makes a directory's entries durable. `what` describes the purpose of the sync.
     ///
     /// # Errors
-    /// [`DiskError::SyncFailed`]: the process must stop.
+    /// Returns [`DiskError::SyncFailed`], after which the process must stop.
     fn sync_dir(&self, dir: &Path, what: &'static str) -> Result<()>;
 
-    /// Locks a file, creating it if needed, so that a single process uses its directory. The lock is held until the
-    /// returned value is dropped or the process ends.
+    /// Locks a file, creating it if needed, so that only one process uses its directory. The lock is held until the
+    /// returned guard is dropped or the process exits.
     ///
     /// # Errors
-    /// [`DiskError::Locked`] if another holder has it; [`DiskError::Io`].
+    /// Returns [`DiskError::Locked`] if the lock is already held, or [`DiskError::Io`].
     fn lock(&self, path: &Path) -> Result<Lock>;
 }
 
 /// An open file.
 pub trait DiskFile: Send + Sync {
-    /// Writes all bytes at an offset, extending the file with zeros if needed.
+    /// Writes all of `bytes` at `offset`, extending the file with zeros if needed.
     ///
     /// # Errors
-    /// [`DiskError::Poisoned`] after a failed sync; [`DiskError::Io`], after which some of the bytes may have been
-    /// written.
+    /// Returns [`DiskError::Poisoned`] if a previous sync failed. After [`DiskError::Io`], some of the bytes may have
+    /// been written.
     fn write_at(&mut self, offset: u64, bytes: &[u8]) -> Result<()>;
 
-    /// Appends all bytes and returns the offset at which they start.
+    /// Appends all of `bytes` and returns the offset at which they start.
     ///
     /// # Errors
-    /// As [`DiskFile::write_at`].
+    /// Fails in the same cases as [`DiskFile::write_at`].
     fn append(&mut self, bytes: &[u8]) -> Result<u64> {
         let end = self.len()?;
         self.write_at(end, bytes)?;
         Ok(end)
     }
 
-    /// Fills the whole buffer from an offset.
+    /// Reads from `offset` until `buffer` is full.
     ///
     /// # Errors
-    /// [`DiskError::Io`], also if the file ends before the buffer is full.
+    /// Returns [`DiskError::Io`] if reading fails or the file ends before the buffer is full.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<()>;
 
     /// Returns the size of the file in bytes.
@@ -180,14 +183,14 @@ pub trait DiskFile: Send + Sync {
     /// Truncates the file, or extends it with a hole that reads as zeros.
     ///
     /// # Errors
-    /// As [`DiskFile::write_at`].
+    /// Fails in the same cases as [`DiskFile::write_at`].
     fn set_len(&mut self, len: u64) -> Result<()>;
 
-    /// Extends the file to `len` bytes by writing zeros, so that later writes within it change no metadata and
-    /// `sync_data` waits for data only. A longer file is not changed.
+    /// Extends the file to `len` bytes by writing zeros. Later writes within that range then change no metadata, so
+    /// `sync_data` only has to wait for data. A file that is already longer is left unchanged.
     ///
     /// # Errors
-    /// As [`DiskFile::write_at`], typically because the disk is full.
+    /// Fails in the same cases as [`DiskFile::write_at`], typically because the disk is full.
     fn preallocate(&mut self, len: u64) -> Result<()> {
         static ZEROS: [u8; 64 * 1024] = [0; 64 * 1024];
         let mut at = self.len()?;
@@ -199,27 +202,30 @@ pub trait DiskFile: Send + Sync {
         Ok(())
     }
 
-    /// Makes content and length durable. `what` is the purpose.
+    /// Makes the file's content and length durable. `what` describes the purpose of the sync.
     ///
     /// # Errors
-    /// [`DiskError::SyncFailed`]: the process must stop. [`DiskError::Poisoned`] after an earlier failure.
+    /// Returns [`DiskError::SyncFailed`], after which the process must stop, or [`DiskError::Poisoned`] if a previous
+    /// sync failed.
     fn sync_data(&mut self, what: &'static str) -> Result<()>;
 
-    /// As [`DiskFile::sync_data`], including all metadata: for a file that was just created or extended.
+    /// Like [`DiskFile::sync_data`], but also syncs all metadata. Use this for a file that was just created or
+    /// extended.
     ///
     /// # Errors
-    /// As [`DiskFile::sync_data`].
+    /// Fails in the same cases as [`DiskFile::sync_data`].
     fn sync_all(&mut self, what: &'static str) -> Result<()>;
 }
 
-/// A file that [`Disk::create_ahead`] creates. It is removed if this is dropped.
+/// A handle to a file that [`Disk::create_ahead`] is creating in the background. Dropping the handle removes the file.
 pub struct FileAhead {
     path: PathBuf,
     creation: Option<JoinHandle<Result<Box<dyn DiskFile>>>>,
 }
 
 impl FileAhead {
-    /// Waits for the file. `None` if it could not be created; a part of it may exist.
+    /// Waits for creation to finish and returns the file. Returns `None` if creation failed, in which case a partial
+    /// file may exist.
     #[must_use]
     pub fn finish(mut self) -> Option<Box<dyn DiskFile>> {
         self.creation.take()?.join().ok()?.ok()
@@ -230,7 +236,7 @@ impl Drop for FileAhead {
     fn drop(&mut self) {
         if let Some(creation) = self.creation.take() {
             drop(creation.join());
-            // What is left of it is replaced when the file is created the next time.
+            // Ignore errors, because any leftover file is replaced the next time it is created.
             let _ = std::fs::remove_file(&self.path);
         }
     }
@@ -247,11 +253,11 @@ impl std::fmt::Debug for Lock {
     }
 }
 
-/// Creates or replaces a file atomically: after a crash it has either the old or the new content, and the new content
-/// is durable when this returns. Uses a temporary file with the suffix `.tmp`.
+/// Creates or replaces a file atomically, using a temporary file with the suffix `.tmp`. After a crash, the file has
+/// either the old or the new content. The new content is durable once this function returns.
 ///
 /// # Errors
-/// Those of writing, syncing and renaming the file, and of syncing the directory.
+/// Fails if writing, syncing or renaming the file fails, or if syncing the directory fails.
 pub fn write_atomically(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> Result<()> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".tmp");
@@ -266,7 +272,7 @@ pub fn write_atomically(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> Result<()
     disk.sync_dir(parent(path), "name of a replaced file")
 }
 
-/// Returns the directory of a path; the current directory for a bare name.
+/// Returns a path's parent directory, or the current directory for a bare file name.
 #[must_use]
 pub fn parent(path: &Path) -> &Path {
     path.parent()
@@ -274,7 +280,7 @@ pub fn parent(path: &Path) -> &Path {
         .unwrap_or(Path::new("."))
 }
 
-/// Error of a file system operation.
+/// An error from a file system operation.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DiskError {
@@ -296,12 +302,12 @@ pub enum DiskError {
         /// The lock file.
         path: PathBuf,
     },
-    /// A rename to a different directory.
+    /// The source and destination of a rename are in different directories.
     #[error("cannot rename {} to {}: both paths must be in the same directory", from.display(), to.display())]
     AcrossDirectories {
         /// The current path.
         from: PathBuf,
-        /// The requested path.
+        /// The destination path.
         to: PathBuf,
     },
     /// A sync failed, so the durable content is unknown.
@@ -311,17 +317,17 @@ pub enum DiskError {
         path.display()
     )]
     SyncFailed {
-        /// The file or directory.
+        /// The file or directory that was being synced.
         path: PathBuf,
-        /// Purpose of the sync.
+        /// The purpose of the sync.
         what: &'static str,
         /// The operating system error.
         source: io::Error,
     },
-    /// An earlier sync of this file failed, so it rejects further writes.
+    /// A previous sync of this file failed, so it rejects further writes.
     #[error("cannot write to {} after a failed sync. The process must stop", path.display())]
     Poisoned {
-        /// The file.
+        /// The poisoned file.
         path: PathBuf,
     },
     /// Any other operating system error.
@@ -329,7 +335,7 @@ pub enum DiskError {
     Io {
         /// The attempted action, such as "write to".
         action: &'static str,
-        /// The file or directory.
+        /// The file or directory that was being accessed.
         path: PathBuf,
         /// The operating system error.
         source: io::Error,
@@ -346,7 +352,7 @@ impl DiskError {
         }
     }
 
-    /// Returns whether the path does not exist.
+    /// Returns whether the operation failed because the path does not exist.
     #[must_use]
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::NotFound { .. })
@@ -361,7 +367,8 @@ mod tests {
 
     const NEW: &[u8] = b"the new content, which is longer";
 
-    /// Interrupts the second write after a number of operations, crashes, and returns the surviving content.
+    /// Interrupts an atomic overwrite after a seed-dependent number of operations and simulates a crash. Returns
+    /// whether the write succeeded and the content that survived.
     fn after_crash(seed: u64, ignored: Option<&'static str>) -> (bool, Option<Vec<u8>>) {
         let path = Path::new("/key");
         let disk = SimDisk::new();

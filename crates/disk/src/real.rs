@@ -9,17 +9,20 @@ use rustix::io::Errno;
 
 use crate::{Disk, DiskError, DiskFile, FileAhead, Lock, Result, parent};
 
-/// Bytes that are written and synced at once in the background, so that other syncs never wait for many.
+/// Number of bytes written per sync when creating a file in the background. Small steps keep other syncs from waiting
+/// behind a large write.
 const AHEAD_STEP: u64 = 1 << 20;
 
-/// Lowers the priority of this thread, for the processor and by that for the disk, to that of script hosts. For work that nobody waits
-/// for. The nice value belongs to the thread on Linux, and to the process elsewhere.
+/// Lowers the calling thread's CPU priority, and with it its I/O priority, to the level used for script hosts. Intended
+/// for background work that no request is waiting for.
+///
+/// The nice value is per thread on Linux, but per process on other systems.
 pub fn give_way() {
     #[cfg(target_os = "linux")]
     let _ = rustix::process::nice(10);
 }
 
-/// The file system of the operating system.
+/// A [`Disk`] backed by the operating system's file system.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RealDisk;
 
@@ -55,10 +58,10 @@ impl Disk for RealDisk {
 
     fn flush_soon(&self, path: &Path) {
         let path = path.to_owned();
-        // The kernel reports a failed write to each open file once. With a file of its own, this takes no error from the next
-        // sync of the writer.
+        // The kernel reports a write error once per open file. Opening the file separately ensures that the writer's
+        // next sync still sees any error.
         let flush = move || File::open(path).and_then(|file| file.sync_data());
-        // Without a thread, the next sync has more to do.
+        // Failing to spawn the thread is harmless: the next sync just has more to do.
         drop(thread::Builder::new().name("flush".into()).spawn(flush));
     }
 

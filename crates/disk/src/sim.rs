@@ -1,4 +1,4 @@
-//! Simulated disk that loses unsynced data on a crash, reproducibly by seed.
+//! A simulated disk that loses unsynced data in a crash. A seed makes each crash reproducible.
 
 mod faults;
 mod state;
@@ -16,16 +16,17 @@ use crate::{Disk, DiskError, DiskFile, Lock, Result, parent};
 pub use faults::DiskFault;
 use state::{DiskState, FileId};
 
-/// Size of an atomic disk write.
+/// The size of an atomic disk write, in bytes.
 const SECTOR: usize = 512;
 
-/// In-memory disk for crash tests. Clones share the same disk.
+/// An in-memory disk for crash tests. Clones share the same disk.
 ///
-/// It tracks the durable state separately from the state that the running system sees: unsynced writes of each file,
-/// and unsynced names of each directory. [`SimDisk::crash`] discards the unsynced part, or keeps some of it depending
-/// on the seed: whole writes, the beginning of a write, single sectors in any order, some of the names.
+/// The disk tracks its durable state separately from the state that the running system sees, which also includes
+/// unsynced file writes and directory changes. Depending on the seed, [`SimDisk::crash`] discards all unsynced changes
+/// or preserves some of them: whole writes, the start of a write, individual sectors in any order, or a subset of the
+/// directory changes.
 ///
-/// All behaviour is determined by the calls and the seeds.
+/// Behaviour is fully determined by the sequence of calls and the seeds.
 #[derive(Clone)]
 pub struct SimDisk {
     state: Arc<Mutex<DiskState>>,
@@ -38,20 +39,21 @@ impl Default for SimDisk {
 }
 
 impl SimDisk {
-    /// Creates an empty disk with the directory `/`.
+    /// Creates a disk that contains only the empty root directory `/`.
     #[must_use]
     pub fn new() -> Self {
         Self::with(DiskState::new())
     }
 
-    /// Simulates a power loss. Returns the disk as the next process finds it; this handle fails all further calls.
+    /// Simulates a power loss and returns the disk as the next process would find it. All further calls on this handle
+    /// fail.
     #[must_use]
     pub fn crash(&self, seed: u64) -> Self {
         Self::with(self.take().after_power_loss(&mut Rng::with_seed(seed)))
     }
 
-    /// Simulates a process that is killed and restarted while the machine keeps running: unsynced data is kept but does
-    /// not become durable. Returns the disk for the next process; this handle fails all further calls.
+    /// Simulates killing and restarting the process while the machine keeps running. Unsynced data stays visible but
+    /// does not become durable. Returns the disk for the next process, and all further calls on this handle fail.
     #[must_use]
     pub fn restart(&self) -> Self {
         let mut state = self.take();
@@ -59,7 +61,7 @@ impl SimDisk {
         Self::with(state)
     }
 
-    /// Copies the disk with its durable and unsynced state, as a malicious host could. Both disks are usable.
+    /// Copies the disk, including its durable and unsynced state, as a malicious host could. Both disks remain usable.
     #[must_use]
     pub fn copy(&self) -> Self {
         let mut state = self.state().clone();
@@ -67,24 +69,27 @@ impl SimDisk {
         Self::with(state)
     }
 
-    /// Lets this number of further changes (writes, creations, renames, removals, syncs) succeed, then fails all calls.
+    /// Allows `operations` more changes (writes, creations, renames, removals and syncs) to succeed, then fails all
+    /// calls.
     pub fn fail_after(&self, operations: u64) {
         self.state().faults.fail_after(operations);
     }
 
-    /// Fails the sync after the next `syncs` with an I/O error. As on Linux, the affected data is lost even if a later
-    /// sync succeeds. After a failed directory sync the disk is read-only until [`SimDisk::crash`], like a file system
-    /// with an aborted journal.
+    /// Allows `syncs` more syncs to succeed, then fails one with an I/O error.
+    ///
+    /// As on Linux, the affected data is lost even if a later sync succeeds. After a failed directory sync, the disk is
+    /// read-only until [`SimDisk::crash`], like a file system with an aborted journal.
     pub fn fail_sync_after(&self, syncs: u64) {
         self.state().faults.fail_sync_after(syncs);
     }
 
-    /// Fails the change after the next `operations`, counted as in [`SimDisk::fail_after`].
+    /// Allows `operations` more changes to succeed, then injects `fault`. Changes are counted as in
+    /// [`SimDisk::fail_after`].
     pub fn fail_operation(&self, operations: u64, fault: DiskFault) {
         self.state().faults.fail_operation(operations, fault);
     }
 
-    /// Fails the read after the next `reads` with an I/O error, once.
+    /// Allows `reads` more reads to succeed, then fails one read with an I/O error.
     pub fn fail_read_after(&self, reads: u64) {
         self.state().faults.fail_read_after(reads);
     }
@@ -105,26 +110,29 @@ impl SimDisk {
         self.state().faults.clear_no_space();
     }
 
-    /// Returns the injected errors since the disk was created, crashed, copied or restarted, in the format of
+    /// Returns the errors injected since the disk was created, crashed, copied or restarted, in the same format as
     /// [`SimDisk::trace`].
     #[must_use]
     pub fn failures(&self) -> Vec<(&'static str, PathBuf)> {
         self.state().faults.failures().to_vec()
     }
 
-    /// Returns the changes counted by [`SimDisk::operations`]: action (for syncs, their purpose) and path.
+    /// Returns the action and path of each change counted by [`SimDisk::operations`]. For a sync, the action is the
+    /// sync's purpose.
     #[must_use]
     pub fn trace(&self) -> Vec<(&'static str, PathBuf)> {
         self.state().faults.trace().to_vec()
     }
 
-    /// Delays every sync with this purpose by a number of operations, while reporting success immediately: as if the
-    /// code performed the steps in the wrong order. With 1, a subsequent rename takes effect first.
+    /// Makes every sync with the purpose `what` report success immediately but take effect `operations` operations
+    /// later. This simulates code that performs its steps in the wrong order. For example, with a delay of 1, a rename
+    /// that follows the sync takes effect first.
     pub fn delay_syncs(&self, what: &'static str, operations: u64) {
         self.state().faults.delay_syncs(what, operations);
     }
 
-    /// Skips every sync with this purpose while reporting success: as if the code omitted it.
+    /// Makes every sync with the purpose `what` report success without doing anything. This simulates code that omits
+    /// the sync.
     pub fn ignore_syncs(&self, what: &'static str) {
         self.state().faults.ignore_syncs(what);
     }
@@ -317,9 +325,9 @@ enum ContentChange {
     SetLen(usize),
 }
 
-// The content of files.
+// File contents.
 
-/// Content of one file: the durable state, and the state that the running system sees.
+/// A file's contents, tracking both the durable state and the state that the running system sees.
 #[derive(Clone, Default)]
 struct Content {
     synced: Vec<u8>,
@@ -369,7 +377,7 @@ impl Content {
         }
     }
 
-    /// Applies a failed sync: the running system still sees the pending changes, but they will never be written.
+    /// Simulates a failed sync. The running system still sees the pending changes, but they will never become durable.
     fn lose_pending(&mut self) {
         self.pending.clear();
     }
@@ -388,7 +396,7 @@ impl Content {
         self.synced
     }
 
-    /// Keeps the changes in order up to some point, and only the first bytes of the last one.
+    /// Applies a random prefix of the pending changes. The last write in the prefix may be truncated.
     fn with_beginning(mut self, random: &mut Rng) -> Vec<u8> {
         let whole = random.usize(..self.pending.len() + 1);
         for (number, mut change) in self.pending.drain(..).enumerate().take(whole + 1) {
@@ -403,7 +411,8 @@ impl Content {
         self.synced
     }
 
-    /// Each sector was written back independently, after some of its changes or never.
+    /// Simulates independent writeback of each sector, so that each sector reflects a random prefix of its pending
+    /// changes, possibly none.
     fn with_sectors(mut self, random: &mut Rng) -> Vec<u8> {
         let ages = self.pending.len() + 1;
         let mut age_of = BTreeMap::new();
@@ -455,7 +464,8 @@ fn overwrite(content: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
     }
 }
 
-/// Truncates content or extends it with zeros. In a development build, [`Vec::resize`] writes one byte after the other.
+/// Truncates `content` or extends it with zeros. Avoids [`Vec::resize`], which writes one byte at a time in debug
+/// builds.
 fn resize(content: &mut Vec<u8>, len: usize) {
     match len.checked_sub(content.len()) {
         Some(missing) => content.extend_from_slice(&vec![0; missing]),

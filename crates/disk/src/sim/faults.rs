@@ -4,39 +4,38 @@ use std::path::{Path, PathBuf};
 
 use crate::{DiskError, Result};
 
-/// Injected error, see [`SimDisk::fail_operation`](super::SimDisk::fail_operation).
+/// A fault to inject with [`SimDisk::fail_operation`](super::SimDisk::fail_operation).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DiskFault {
-    /// A single I/O error without any effect. Data that a failed sync should have made durable is lost.
+    /// One operation fails with an I/O error and has no effect. If it is a sync, the data that it should have made
+    /// durable is lost.
     InputOutput,
-    /// A write that fails after half of its bytes; for other operations as [`Self::InputOutput`].
+    /// A write fails after writing half of its bytes. Other operations fail as with [`Self::InputOutput`].
     ShortWrite,
-    /// A full disk: all operations that need space fail until
-    /// [`SimDisk::clear_no_space`](super::SimDisk::clear_no_space).
+    /// The disk is full. All operations that need space fail until
+    /// [`SimDisk::clear_no_space`](super::SimDisk::clear_no_space) is called.
     NoSpace,
 }
 
-/// Outcome of a sync.
 pub(super) enum SyncOutcome {
     Work,
     Ignore,
-    /// Takes effect once this number of operations has been performed.
+    /// The sync takes effect once the disk has performed this many operations.
     Late(u64),
     Fail,
 }
 
-/// Outcome of a write.
 pub(super) enum WriteOutcome {
     Work,
     Half,
 }
 
-/// A counted change.
+/// A mutating operation that counts towards fault injection.
 #[derive(Clone, Copy)]
 pub(super) struct Change {
     pub(super) action: &'static str,
-    /// Whether it needs additional space.
+    /// Whether the operation needs additional disk space.
     pub(super) grows: bool,
 }
 
@@ -55,7 +54,7 @@ impl Change {
     };
 }
 
-/// Injected faults, with the counters that trigger them.
+/// Injected faults and the counters that trigger them.
 #[derive(Clone, Default)]
 pub(super) struct Faults {
     operations: u64,
@@ -64,7 +63,7 @@ pub(super) struct Faults {
     reads_left: Option<u64>,
     error: Option<(u64, DiskFault)>,
     full: bool,
-    /// Free space to report.
+    /// The free space to report, in bytes.
     pub(super) space: Option<u64>,
     read_only: bool,
     failures: Vec<(&'static str, PathBuf)>,
@@ -120,8 +119,8 @@ impl Faults {
         &self.trace
     }
 
-    /// Resets the faults for a restarted process. Skipped and delayed syncs, a full disk and a read-only file system
-    /// persist.
+    /// Resets the faults for a restarted process. Settings for skipped and delayed syncs persist, as do a full disk and
+    /// a read-only file system.
     pub(super) fn repair(&mut self) {
         let ignored = std::mem::take(&mut self.ignored);
         let late = std::mem::take(&mut self.late);
@@ -138,8 +137,8 @@ impl Faults {
         };
     }
 
-    /// Makes the file system read-only after a failed directory sync, like a journalling file system until the next
-    /// mount.
+    /// Makes the file system read-only after a failed directory sync. A journalling file system behaves the same way
+    /// until it is remounted.
     pub(super) fn set_read_only(&mut self) {
         self.read_only = true;
     }
@@ -148,7 +147,7 @@ impl Faults {
         self.read_only
     }
 
-    /// Ends the read-only state after a reboot.
+    /// Clears the read-only state, as a reboot would.
     pub(super) fn remount(&mut self) {
         self.read_only = false;
     }
@@ -166,7 +165,7 @@ impl Faults {
         }
     }
 
-    /// Counts a read, and fails if an error is due.
+    /// Counts a read, and fails if an injected read error is due.
     pub(super) fn read(&mut self, path: &Path) -> Result<()> {
         self.alive(path)?;
         if self.reads_left == Some(0) {
@@ -177,7 +176,7 @@ impl Faults {
         Ok(())
     }
 
-    /// Counts a change, and fails if an error is due.
+    /// Counts a mutating operation, and fails if an injected fault is due.
     pub(super) fn operation(&mut self, path: &Path, change: Change) -> Result<()> {
         match self.next(path, change)? {
             None => Ok(()),
@@ -185,7 +184,7 @@ impl Faults {
         }
     }
 
-    /// As [`Self::operation`], for changes that can be partial.
+    /// Like [`Self::operation`], but for writes, which can succeed partially.
     pub(super) fn write(&mut self, path: &Path, grows: bool) -> Result<WriteOutcome> {
         let change = Change {
             action: "write to",
@@ -229,7 +228,7 @@ impl Faults {
         )
     }
 
-    /// Counts a change and returns the fault that is due for it.
+    /// Counts a mutating operation and returns the injected fault that is due, if any.
     fn next(&mut self, path: &Path, change: Change) -> Result<Option<DiskFault>> {
         if self.operations_left == Some(0) {
             self.dead = true;

@@ -1,4 +1,4 @@
-//! The files and directories of a simulated disk: as they are, and as a crash would leave them.
+//! A simulated disk's files and directories, both as the running system sees them and as a crash would leave them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,14 +20,13 @@ pub(super) type DirId = u64;
 
 const ROOT: DirId = 0;
 
-/// Complete state of a simulated disk.
 #[derive(Clone)]
 pub(super) struct DiskState {
     files: BTreeMap<FileId, Content>,
     dirs: BTreeMap<DirId, Directory>,
     locks: BTreeSet<PathBuf>,
     next_id: u64,
-    /// Delayed syncs, with the operation count at which they take effect.
+    /// Delayed syncs, each with the operation count at which it takes effect.
     late: Vec<(u64, Node)>,
     pub(super) faults: Faults,
 }
@@ -44,7 +43,7 @@ impl DiskState {
         }
     }
 
-    /// Creates the state behind the handles of a crashed machine, which fails all calls.
+    /// Creates the state that old handles see after a crash, in which every call fails.
     pub(super) fn dead(faults: &Faults) -> Self {
         let mut faults = faults.clone();
         faults.die();
@@ -68,7 +67,7 @@ impl DiskState {
         self
     }
 
-    /// Ends injected failures and locks; delayed syncs are dropped.
+    /// Clears injected failures, releases all locks and discards delayed syncs.
     pub(super) fn repair(&mut self) {
         self.late.clear();
         self.faults.repair();
@@ -295,15 +294,16 @@ pub(super) enum Node {
 pub(super) enum NameChange {
     Put(String, Node),
     Remove(String),
-    /// Refers to the file itself, so that a surviving rename cannot apply to another file that had the old name before.
+    /// A rename records the file itself as well as its names. Otherwise, a rename that survives a crash could move a
+    /// different file that previously had the old name.
     Rename(String, String, Node),
 }
 
-// Names in directories.
+// Directory entries.
 
 type Names = BTreeMap<String, Node>;
 
-/// Names in one directory: the durable state, and the state that the running system sees.
+/// A directory's entries, tracking both the durable state and the state that the running system sees.
 #[derive(Clone, Default)]
 pub(super) struct Directory {
     synced: Names,
@@ -327,12 +327,13 @@ impl Directory {
         }
     }
 
-    /// Applies a failed sync: the running system still sees the pending changes, but they will never be written.
+    /// Simulates a failed sync. The running system still sees the pending changes, but they will never become durable.
     pub(super) fn lose_pending(&mut self) {
         self.pending.clear();
     }
 
-    /// Keeps none of the pending changes, a prefix of them, or an arbitrary subset. A rename is atomic.
+    /// Simulates a power loss that preserves none, a prefix or an arbitrary subset of the pending directory changes.
+    /// Renames are atomic.
     pub(super) fn after_power_loss(mut self, random: &mut Rng) -> Self {
         let survives = match random.usize(..3) {
             0 => 0,

@@ -10,7 +10,7 @@ fn path() -> &'static Path {
     Path::new(FILE)
 }
 
-/// Returns a disk with a durable file of 2000 times `a`, and a handle to the file.
+/// Returns a disk with one durable file that contains 2000 `a` bytes, and a handle to that file.
 fn durable_file() -> (SimDisk, Box<dyn DiskFile>) {
     let disk = SimDisk::new();
     let mut file = disk.create_new(path()).unwrap();
@@ -334,7 +334,7 @@ fn a_lock_has_one_holder() {
 }
 
 proptest! {
-    /// To the running system, the simulated disk behaves like a real one.
+    /// Without a crash, the simulated disk behaves like a real disk.
     #[test]
     fn reads_like_a_real_disk(writes in prop::collection::vec((0_u64..3000, prop::collection::vec(any::<u8>(), 0..700)), 0..20)) {
         let dir = tempfile::tempdir().unwrap();
