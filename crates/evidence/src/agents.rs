@@ -1,4 +1,5 @@
-//! Agents that run beside a clean room and ask the hardware for it.
+//! Clients for attestation agents, which run alongside a clean room and obtain evidence from the hardware on its
+//! behalf.
 
 mod guest_components;
 
@@ -16,18 +17,18 @@ use crate::{
 };
 pub use guest_components::KataAgent;
 
-/// The text whose digest is the nonce of quotes that bind no nonce of the service, as the reference has it.
+/// The string whose digest is used as the quote nonce when there is no service nonce to bind, matching Azure CGS.
 const NONCE: &[u8] = b"azure-cleanroom";
 
-/// The agent of a container: `POST /attest/combined`.
+/// A client for the attestation agent in a confidential container group (`POST /attest/combined`).
 #[derive(Debug, Clone)]
 pub struct SkrAgent(Agent);
 
-/// The agent of a virtual machine: `POST /snp/attest`.
+/// A client for the attestation agent in a confidential VM (`POST /snp/attest`).
 #[derive(Debug, Clone)]
 pub struct CvmAgent(Agent);
 
-/// Where an agent listens, and how it is asked.
+/// An attestation agent's URL and the HTTP client used to call it.
 #[derive(Debug, Clone)]
 struct Agent {
     http: Http,
@@ -35,49 +36,51 @@ struct Agent {
 }
 
 impl SkrAgent {
-    /// The default address of the agent.
+    /// The agent's default URL.
     pub const DEFAULT_URL: &str = "http://localhost:8284";
 
-    /// Creates a source for the agent at a URL without a path, with a timeout of 30 seconds.
+    /// Creates an evidence source for the agent at `url`, which must not include a path. Requests time out after 30
+    /// seconds.
     ///
     /// # Errors
-    /// [`EvidenceError::Unreachable`] if the HTTP client cannot be created.
+    /// Returns [`EvidenceError::Unreachable`] if the HTTP client cannot be created.
     pub fn at(url: &str) -> Result<Self> {
         Self::within(url, http::REQUEST_TIMEOUT)
     }
 
-    /// As [`Self::at`], with another timeout.
+    /// Like [`Self::at`], but with a custom timeout.
     ///
     /// # Errors
-    /// As [`Self::at`].
+    /// Fails in the same cases as [`Self::at`].
     pub fn within(url: &str, limit: Duration) -> Result<Self> {
         Agent::new(url, "/attest/combined", limit).map(Self)
     }
 }
 
 impl CvmAgent {
-    /// The default address of the agent.
+    /// The agent's default URL.
     pub const DEFAULT_URL: &str = "http://localhost:8900";
 
-    /// Creates a source for the agent at a URL without a path, with a timeout of 30 seconds.
+    /// Creates an evidence source for the agent at `url`, which must not include a path. Requests time out after 30
+    /// seconds.
     ///
     /// # Errors
-    /// [`EvidenceError::Unreachable`] if the HTTP client cannot be created.
+    /// Returns [`EvidenceError::Unreachable`] if the HTTP client cannot be created.
     pub fn at(url: &str) -> Result<Self> {
         Self::within(url, http::REQUEST_TIMEOUT)
     }
 
-    /// As [`Self::at`], with another timeout.
+    /// Like [`Self::at`], but with a custom timeout.
     ///
     /// # Errors
-    /// As [`Self::at`].
+    /// Fails in the same cases as [`Self::at`].
     pub fn within(url: &str, limit: Duration) -> Result<Self> {
         Agent::new(url, "/snp/attest", limit).map(Self)
     }
 }
 
 impl Source for SkrAgent {
-    /// The agent sets the report data to the digest of the key, padded with zeros, so a nonce cannot be bound.
+    /// This agent cannot bind a nonce, because it always sets the report data to the key's digest padded with zeros.
     fn evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> Obtaining<'a> {
         let request = json!({"runtime_data": BASE64_STANDARD.encode(public_key_pem)});
         Box::pin(async move {

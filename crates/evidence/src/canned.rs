@@ -1,4 +1,4 @@
-//! Recorded evidence, and evidence whose certificate chain is replaced.
+//! Evidence sources that replay recorded evidence or replace another source's certificate chain.
 
 use std::{
     fmt,
@@ -11,11 +11,11 @@ use serde::Deserialize;
 
 use crate::{Certificates, EvidenceError, Obtaining, ObtainingAny, Result, Source};
 
-/// Maximum size of a file, in bytes; genuine ones have less than 40 KiB.
+/// Maximum size of a recorded evidence file, in bytes. Genuine files are smaller than 40 KiB.
 const MAX_FILE_BYTES: usize = 256 << 10;
 
-/// Recorded genuine evidence in a file, with the key pair that it binds, for development. Since the private key is in
-/// the file, it proves nothing about its presenter.
+/// Genuine evidence recorded in a file together with the key pair that it binds, for use in development. The file
+/// contains the private key, so the evidence proves nothing about whoever presents it.
 pub struct Canned {
     path: PathBuf,
     evidence: Box<dyn ParsedEvidence>,
@@ -32,10 +32,11 @@ struct Keys {
 }
 
 impl Canned {
-    /// Reads a file.
+    /// Reads recorded evidence from a file.
     ///
     /// # Errors
-    /// [`EvidenceError::File`], or [`EvidenceError::Malformed`] for another file format.
+    /// Returns [`EvidenceError::File`] if the file cannot be read, or [`EvidenceError::Malformed`] if its format is
+    /// invalid.
     pub fn read(path: &Path) -> Result<Self> {
         let text = Zeroizing::new(std::fs::read(path).map_err(EvidenceError::file(path))?);
         let odd = |why: String| EvidenceError::malformed(path.display().to_string(), why);
@@ -55,13 +56,13 @@ impl Canned {
         })
     }
 
-    /// The public key that the evidence binds, in the exact PEM bytes.
+    /// Returns the public key, as the exact PEM string that the evidence binds.
     #[must_use]
     pub fn public_key_pem(&self) -> &str {
         &self.public_key
     }
 
-    /// The private key, PEM.
+    /// Returns the private key as PEM.
     #[must_use]
     pub fn private_key_pem(&self) -> &Zeroizing<String> {
         &self.private_key
@@ -69,7 +70,7 @@ impl Canned {
 }
 
 impl Canned {
-    /// Returns the evidence if it binds this key, and nothing else is asked for.
+    /// Returns the recorded evidence, provided that it binds `public_key_pem` and no nonce is requested.
     fn parsed(&self, public_key_pem: &[u8], nonce: Option<&[u8; 32]>) -> Result<Box<dyn ParsedEvidence>> {
         if self.public_key.as_bytes() != public_key_pem {
             return Err(EvidenceError::OtherKey {
@@ -111,8 +112,8 @@ impl fmt::Debug for Canned {
     }
 }
 
-/// A source whose certificate chain is replaced if it does not verify the report. Agents pass on the chain of the host,
-/// which may be missing, or outdated after a firmware update.
+/// Wraps an evidence source and replaces its certificate chain if that chain does not verify the report. Attestation
+/// agents forward the host's chain, which may be missing, or outdated after a firmware update.
 #[derive(Debug)]
 pub struct Certified<S> {
     source: S,
@@ -120,7 +121,7 @@ pub struct Certified<S> {
 }
 
 impl<S> Certified<S> {
-    /// Wraps a source. Replacements come from `certificates`.
+    /// Wraps `source`, taking replacement chains from `certificates`.
     pub fn new(source: S, certificates: Certificates) -> Self {
         Self { source, certificates }
     }

@@ -1,4 +1,4 @@
-//! Certificate chains of processors, from a directory or from servers of AMD and Azure.
+//! Fetches CPU certificate chains from a local directory or from AMD and Azure servers.
 
 mod online;
 
@@ -24,15 +24,16 @@ use crate::{EvidenceError, Result, http::Http};
 use online::Asking;
 pub use online::{Online, Server};
 
-/// Number of cached chains of about 7 KiB.
+/// Maximum number of cached chains, each about 7 KiB.
 const CACHED_CHAINS: usize = 16;
 
-/// Finds the certificate chain for an attestation report: first in a cache, then in a directory, then at servers, in
-/// their order. A chain is returned and cached only if it verifies the report; otherwise the next source is used.
+/// Finds the certificate chain for an attestation report by trying the in-memory cache, the directory and then each
+/// server in order. A chain is returned and cached only if it verifies the report. Otherwise, the next source is tried.
 ///
-/// In the directory, files are named as in AMD's Key Distribution Service: `vcek/v1/Genoa/CHIP-TCB.der`, both in
-/// hexadecimal (see [`Tcb::to_hex`]), and `vcek/v1/Genoa/cert_chain` with the two CA certificates in PEM. Chains from servers are
-/// written there, since AMD limits how often its service can be asked.
+/// The directory layout follows AMD's Key Distribution Service. `vcek/v1/Genoa/CHIP-TCB.der` holds the VCEK
+/// certificate, with the chip ID and TCB version in hexadecimal (see [`Tcb::to_hex`]). `vcek/v1/Genoa/cert_chain` holds
+/// the two CA certificates as PEM. Chains fetched from servers are saved to the directory, because AMD rate-limits its
+/// service.
 #[derive(Debug)]
 pub struct Certificates {
     directory: Option<Directory>,
@@ -42,12 +43,14 @@ pub struct Certificates {
 }
 
 impl Certificates {
-    /// Uses a directory, if there is one, and servers with a timeout for each request.
+    /// Creates a chain finder that uses an optional directory and a list of servers. `limit` is the timeout for each
+    /// request.
     ///
     /// # Errors
-    /// [`EvidenceError::Unreachable`] if the HTTP client cannot be created.
+    /// Returns [`EvidenceError::Unreachable`] if the HTTP client cannot be created.
     pub fn new(directory: Option<PathBuf>, servers: Vec<Server>, limit: Duration) -> Result<Self> {
-        // The chains are verified against the report, and requests contain no secrets.
+        // The servers do not need to be authenticated, because chains are verified against the report and requests
+        // contain no secrets.
         let http = Http::trusting_anybody(limit)?;
         Ok(Self {
             directory: directory.map(Directory),
@@ -57,30 +60,31 @@ impl Certificates {
         })
     }
 
-    /// Adds a chain to the cache, in the response format of Azure's THIM service, as Azure's hosts provide it to
-    /// containers.
+    /// Seeds the cache with a chain in the response format of Azure's THIM service, which is how Azure hosts provide it
+    /// to containers.
     ///
     /// # Errors
-    /// [`EvidenceError::Malformed`]
+    /// Returns [`EvidenceError::Malformed`] if the response cannot be parsed.
     pub fn knowing(self, answer: &[u8]) -> Result<Self> {
         self.cache.keep(online::chain_in("the host's certificates", answer)?);
         Ok(self)
     }
 
-    /// Returns the chain in PEM that verifies a report. `chip` is the certificate of the signing key, if it is known:
-    /// that of a VLEK is available from the host only.
+    /// Returns a PEM chain that verifies `report`. `chip` is the certificate for the report's signing key, if known. A
+    /// VLEK certificate must be passed this way, because only the host can provide it.
     ///
     /// # Errors
-    /// [`EvidenceError`]; with several sources [`EvidenceError::Several`].
+    /// Returns an [`EvidenceError`] if no source provides a valid chain. If several sources fail, the error is
+    /// [`EvidenceError::Several`].
     pub async fn chain_of(&self, report: &[u8], chip: Option<&Certificate>) -> Result<String> {
         self.chain_for(report, None, chip).await
     }
 
-    /// As [`Self::chain_of`], but prefers the `given` chain if it verifies the report. After a firmware update, a host
-    /// may still provide outdated certificates.
+    /// Like [`Self::chain_of`], but uses the `given` chain if it verifies the report. It may not, because a host can
+    /// still provide outdated certificates after a firmware update.
     ///
     /// # Errors
-    /// As [`Self::chain_of`].
+    /// Fails in the same cases as [`Self::chain_of`].
     pub async fn chain_for(&self, report: &[u8], given: Option<&str>, chip: Option<&Certificate>) -> Result<String> {
         let mut failures = Vec::new();
         if let Some(chain) = given {
@@ -110,7 +114,8 @@ impl Certificates {
         }
     }
 
-    /// Returns the first chain that verifies the report, and adds the errors of the sources before it to `failures`.
+    /// Tries each source in order and returns the first chain that verifies the report. Errors from the sources tried
+    /// before it are appended to `failures`.
     async fn look(
         &self,
         report: &[u8],
@@ -153,8 +158,8 @@ impl Certificates {
         None
     }
 
-    /// Completes the certificate of a chip with CA certificates that are known already, since these are the same for all processors
-    /// of a family: from earlier chains, the directory, or an outdated chain of the host.
+    /// Builds a chain from a chip's certificate and previously seen CA certificates, which are the same for all CPUs in
+    /// a family. The CA certificates can come from cached chains, the directory or the host's outdated chain.
     fn complete(&self, report: &[u8], wanted: &Wanted, given: Option<&str>, chip: &Certificate) -> Option<String> {
         let in_directory = self
             .directory
@@ -171,7 +176,7 @@ impl Certificates {
             .find(|chain| check(report, chain).is_ok())
     }
 
-    /// Writes a chain to the directory. Without it, the next process asks the servers again.
+    /// Saves a chain to the directory, so that the next process does not have to query the servers again.
     fn write(&self, wanted: &Wanted, chain: &str) {
         let Some(directory) = &self.directory else { return };
         if let Err(why) = directory.keep(wanted, chain) {
@@ -193,7 +198,7 @@ fn check(report: &[u8], chain: &str) -> attestation::Result<()> {
     }
 }
 
-/// The processor and TCB version that a chain must be for.
+/// Identifies the CPU and TCB version for which a certificate chain is needed.
 struct Wanted {
     family: Family,
     key: ChipKey,
@@ -232,7 +237,7 @@ impl Wanted {
         })
     }
 
-    /// `vcek` or `vlek`.
+    /// Returns the key type as used in AMD's URL paths: `vcek` or `vlek`.
     fn kind(&self) -> &'static str {
         match self.key {
             ChipKey::Vcek => "vcek",
@@ -240,12 +245,13 @@ impl Wanted {
         }
     }
 
-    /// The path of the CA certificates in AMD's service.
+    /// Returns the path of the CA certificates in AMD's Key Distribution Service.
     fn authorities(&self) -> String {
         format!("{}/v1/{}/cert_chain", self.kind(), self.family)
     }
 
-    /// Chip id and TCB version in the format of Azure's servers: hexadecimal, the version without leading zeros.
+    /// Returns the chip ID and TCB version as Azure's servers expect them: in hexadecimal, with no leading zeros in the
+    /// version.
     fn in_azure(&self) -> (String, String) {
         (
             hex::encode(&self.chip_id),
@@ -254,13 +260,13 @@ impl Wanted {
     }
 }
 
-/// Joins the certificate of a chip and the PEM of its CA certificates.
+/// Concatenates a chip's certificate and its PEM CA certificates into a chain.
 fn joined(chip: &Certificate, authorities: &[u8]) -> String {
     format!("{}{}", chip.to_pem(), String::from_utf8_lossy(authorities))
 }
 
-/// Returns the URL of a chip's certificate for a TCB version in AMD's Key Distribution Service (AMD publication 57230,
-/// section 4.1). Only the part of the chip id that the processor family uses is included.
+/// Returns the URL of a chip's VCEK certificate for a TCB version in AMD's Key Distribution Service (AMD publication
+/// 57230, section 4.1). The chip ID is truncated to the length that the CPU family uses.
 #[must_use]
 pub fn chip_url(base: &str, family: Family, chip_id: &[u8], tcb: Tcb) -> String {
     let chip = hex::encode(chip_id.get(..family.chip_id_bytes()).unwrap_or(chip_id));
@@ -273,7 +279,7 @@ pub fn chip_url(base: &str, family: Family, chip_id: &[u8], tcb: Tcb) -> String 
     format!("{}/vcek/v1/{family}/{chip}?{levels}", base.trim_end_matches('/'))
 }
 
-/// Returns the URL of the CA certificates of a processor family and kind of key in AMD's Key Distribution Service.
+/// Returns the URL of the CA certificates for a CPU family and key type in AMD's Key Distribution Service.
 #[must_use]
 pub fn chain_url(base: &str, family: Family, key: ChipKey) -> String {
     format!(
@@ -283,8 +289,8 @@ pub fn chain_url(base: &str, family: Family, key: ChipKey) -> String {
     )
 }
 
-/// Recently used chains. The one for a report is found by verification: a chip has one chain at a time, and a process
-/// runs on one chip.
+/// A cache of recently used chains. Lookups verify each chain against the report instead of using a key, which is
+/// practical because a process runs on one chip and a chip has one chain at a time.
 #[derive(Debug)]
 struct Cache {
     capacity: usize,
@@ -292,7 +298,7 @@ struct Cache {
 }
 
 impl Cache {
-    /// Creates a cache that evicts the oldest of more than `capacity` chains.
+    /// Creates a cache that holds up to `capacity` chains and evicts the oldest first.
     fn new(capacity: usize) -> Self {
         Self {
             capacity,
@@ -300,14 +306,14 @@ impl Cache {
         }
     }
 
-    /// Returns the first chain that fits, starting with the newest.
+    /// Returns the newest chain for which `fits` returns true.
     fn find(&self, fits: impl Fn(&str) -> bool) -> Option<String> {
-        // The check is slow, so it runs without the lock.
+        // Verification is slow, so copy the chains and release the lock first.
         let chains: Vec<String> = self.lock().iter().rev().cloned().collect();
         chains.into_iter().find(|chain| fits(chain))
     }
 
-    /// Returns the CA certificates of all chains, in PEM.
+    /// Returns the PEM CA certificates from all cached chains.
     fn authorities(&self) -> BTreeSet<String> {
         self.lock().iter().filter_map(|chain| authorities_of(chain)).collect()
     }
@@ -322,30 +328,30 @@ impl Cache {
     }
 
     fn lock(&self) -> MutexGuard<'_, VecDeque<String>> {
-        // The list is consistent even after a panic.
+        // Ignore lock poisoning, because the list stays consistent even after a panic.
         self.chains.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Returns the certificates after the first one of a chain.
+/// Returns a PEM chain's CA certificates, which is everything after the first certificate.
 fn authorities_of(chain: &str) -> Option<String> {
     let (_, authorities) = chain.split_once("-----END CERTIFICATE-----")?;
     Some(authorities.trim_start().to_owned())
 }
 
-// Certificate chains in a directory, whose files are named as in AMD's Key Distribution Service.
+// A directory of certificate chains, laid out like AMD's Key Distribution Service.
 //
-// The host may change them at any time: what is read there is used only if it verifies the report.
+// The host can change the files at any time, so a chain is used only if it verifies the report.
 
-/// Maximum size of a file with certificates, in bytes; genuine ones have less than 5 KiB.
+/// Maximum size of a certificate file, in bytes. Genuine files are smaller than 5 KiB.
 const MAX_FILE_BYTES: u64 = 32 << 10;
 
-/// The directory.
 #[derive(Debug)]
 struct Directory(PathBuf);
 
 impl Directory {
-    /// Reads the chain for a processor. `chip` is the certificate of a VLEK, which no file has.
+    /// Reads a CPU's certificate chain. For a VLEK, the certificate must be passed as `chip`, because it is never
+    /// stored in the directory.
     fn chain(&self, wanted: &Wanted, chip: Option<&Certificate>) -> Result<String> {
         let chip = match (chip_file(wanted), chip) {
             (Some(file), _) => {
@@ -363,12 +369,12 @@ impl Directory {
         Ok(joined(&chip, &self.authorities(wanted)?))
     }
 
-    /// Reads the CA certificates of a processor family.
+    /// Reads the CA certificates for a CPU family.
     fn authorities(&self, wanted: &Wanted) -> Result<Vec<u8>> {
         read(&self.0.join(wanted.authorities()))
     }
 
-    /// Writes a chain that was found elsewhere, for the next process.
+    /// Saves a chain obtained from another source, for use by later processes.
     fn keep(&self, wanted: &Wanted, chain: &str) -> io::Result<()> {
         let certificates = certificates_from_pem(chain).map_err(io::Error::other)?;
         let Some((chip, authorities)) = certificates.split_first() else {
@@ -383,14 +389,14 @@ impl Directory {
     }
 }
 
-/// The path of a chip's certificate; `None` for a VLEK.
+/// Returns the relative path of a chip's VCEK certificate, or `None` for a VLEK.
 fn chip_file(wanted: &Wanted) -> Option<PathBuf> {
     let chip = hex::encode(&wanted.chip_id);
     let version = wanted.tcb.to_hex();
     (wanted.key == ChipKey::Vcek).then(|| PathBuf::from(format!("vcek/v1/{}/{chip}-{version}.der", wanted.family)))
 }
 
-/// Reads a required file. Longer files are truncated, and then fail to parse.
+/// Reads a file that must exist. A file over the size limit is truncated, so it later fails to parse.
 fn read(path: &Path) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let read = fs::File::open(path).and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut bytes));
@@ -403,7 +409,8 @@ fn read(path: &Path) -> Result<Vec<u8>> {
     }
 }
 
-/// Writes a file that readers see complete or not at all. Several processes may do so at the same time.
+/// Replaces a file atomically, so that readers never see partial content. Several processes can safely do this
+/// concurrently.
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     static NUMBER: AtomicU64 = AtomicU64::new(0);
     if fs::read(path).is_ok_and(|present| present == bytes) {
@@ -416,7 +423,7 @@ fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let written = fs::File::create_new(&new).and_then(|mut file| file.write_all(bytes));
     let replaced = written.and_then(|()| fs::rename(&new, path));
     if replaced.is_err() {
-        // It is of no use to anybody.
+        // Clean up the temporary file on a best-effort basis.
         let _ = fs::remove_file(&new);
     }
     replaced

@@ -1,4 +1,4 @@
-//! Tokens of Google Confidential Space, from the launcher beside the container.
+//! Obtains Google Confidential Space attestation tokens from the launcher that runs alongside the container.
 
 use std::path::{Path, PathBuf};
 
@@ -8,12 +8,13 @@ use serde_json::json;
 
 use crate::{EvidenceError, Http, Obtaining, ObtainingAny, Result, Source};
 
-/// Audience of the tokens. A policy that names it refuses those that the clean room requested for others, with nonces of theirs.
+/// The audience requested for tokens. A policy that requires this audience rejects tokens that the clean room obtained
+/// for other relying parties, with their nonces.
 const AUDIENCE: &str = "cgs";
 
-/// The launcher of Google Confidential Space.
+/// An evidence source that calls the Google Confidential Space launcher.
 ///
-/// **This source was never run there.**
+/// **This source has not been tested in Confidential Space.**
 #[derive(Debug)]
 pub struct ConfidentialSpace {
     http: Http,
@@ -21,13 +22,13 @@ pub struct ConfidentialSpace {
 }
 
 impl ConfidentialSpace {
-    /// The socket of the launcher.
+    /// The default path of the launcher's Unix socket.
     pub const DEFAULT_SOCKET: &str = "/run/container_launcher/teeserver.sock";
 
-    /// Creates a source for the launcher at a socket.
+    /// Creates an evidence source for the launcher listening on `socket`.
     ///
     /// # Errors
-    /// [`EvidenceError::Unreachable`] if the HTTP client cannot be created.
+    /// Returns [`EvidenceError::Unreachable`] if the HTTP client cannot be created.
     pub fn at(socket: &Path) -> Result<Self> {
         Ok(Self {
             http: Http::on_socket(socket)?,
@@ -36,8 +37,8 @@ impl ConfidentialSpace {
     }
 
     async fn token(&self, report_data: [u8; 64]) -> Result<VerifierToken> {
-        // Such a token has the certificates of its key. The reference of Google's API allows nonces of 74 characters, which is less
-        // than the data has, so it takes two.
+        // A PKI token includes the certificates for its signing key. Google's API reference limits a nonce to 74
+        // characters, which is too short for the report data, so the data is split across two nonces.
         let (key, nonce) = report_data.split_at(32);
         let request = json!({
             "audience": AUDIENCE, "token_type": "PKI", "nonces": [BASE64_STANDARD.encode(key), BASE64_STANDARD.encode(nonce)],

@@ -1,33 +1,34 @@
-//! Keys that the processor derives for an SEV-SNP guest (AMD 56860, "MSG_KEY_REQ"), to seal its files with.
+//! Keys that the CPU derives for an SEV-SNP guest (AMD 56860, "MSG_KEY_REQ"), used to seal the guest's files.
 //!
-//! **This module needs hardware, and was never run on any.**
+//! **This module requires SEV-SNP hardware and has not been tested on it.**
 
 use crypto::Zeroizing;
 
 use crate::{EvidenceError, Result};
 
-/// The inputs of a derived key that the guest chooses.
+/// The key derivation inputs that the guest chooses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeyInputs {
-    /// Firmware versions as a number (`TCB_VERSION`), at most the committed ones of the processor.
+    /// The firmware versions, encoded as a `TCB_VERSION`. They must not exceed the CPU's committed versions.
     pub tcb: u64,
-    /// Privilege level, at least that of the caller.
+    /// The VM privilege level (VMPL). It must be at least the caller's VMPL.
     pub vmpl: u32,
 }
 
-/// Derives keys from a secret of the chip.
+/// Derives keys from a secret that is unique to the chip.
 ///
-/// The chip mixes guest policy, launch measurement and host data into each key, so another guest gets other keys, and so does the
-/// same one on another chip.
+/// The chip mixes the guest policy, launch measurement and host data into each key. A different guest, or the same
+/// guest on a different chip, therefore gets different keys.
 pub trait DerivedKeys: Send + Sync {
-    /// Returns the key for these inputs: always the same one for the same guest.
+    /// Derives the key for `inputs`. The same guest always gets the same key for the same inputs.
     ///
     /// # Errors
-    /// [`EvidenceError::DerivedKey`], also if the committed firmware is older than `inputs.tcb`.
+    /// Returns [`EvidenceError::DerivedKey`] if derivation fails, including when the committed firmware is older than
+    /// `inputs.tcb`.
     fn derive(&self, inputs: KeyInputs) -> Result<Zeroizing<[u8; 32]>>;
 }
 
-/// The processor behind the device `/dev/sev-guest`.
+/// Derives keys from the CPU through the `/dev/sev-guest` device.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct GuestDevice;
 
@@ -41,7 +42,7 @@ impl DerivedKeys for GuestDevice {
 fn request(inputs: KeyInputs) -> Result<Zeroizing<[u8; 32]>, String> {
     use sev::firmware::guest::Firmware;
 
-    // Version 2 of the message is longer than the request that Linux passes on.
+    // Use version 1, because a version 2 message is longer than the request that Linux forwards.
     const MESSAGE_VERSION: u32 = 1;
     let mut device = Firmware::open().map_err(|why| why.to_string())?;
     let key = device.get_derived_key(Some(MESSAGE_VERSION), message(inputs));
@@ -53,8 +54,8 @@ fn request(_: KeyInputs) -> Result<Zeroizing<[u8; 32]>, String> {
     Err("this device is only available on Linux".into())
 }
 
-/// Selects the key of the chip, never that of a migration agent, and everything that identifies the guest. The firmware adds the
-/// host data by itself.
+/// Builds a key request that uses the chip's root key, never a migration agent's, and mixes in every field that
+/// identifies the guest. The firmware adds the host data automatically.
 #[cfg(target_os = "linux")]
 fn message(inputs: KeyInputs) -> sev::firmware::guest::DerivedKey {
     use sev::firmware::guest::{DerivedKey, GuestFieldSelect};

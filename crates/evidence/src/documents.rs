@@ -1,4 +1,4 @@
-//! Documents that the makers of machines publish, kept between requests.
+//! A cache for the attestation documents that hardware vendors publish.
 
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},
@@ -7,20 +7,22 @@ use std::{
 
 use crate::Result;
 
-/// Age at which a document is requested again. Makers sign theirs anew each month at the latest, and at once after a vulnerability.
+/// The age at which a cached document is refreshed. Vendors re-sign their documents at least monthly, and immediately
+/// after a vulnerability.
 const LIFE: Duration = Duration::from_secs(12 * 60 * 60);
 
-/// Number of documents that are kept. A clean room needs those of its own machine; nodes get those of the pods that ask them.
+/// Maximum number of cached documents. A clean room needs only its own machine's documents, while a node fetches
+/// documents for the pods that call it.
 const KEPT: usize = 8;
 
-/// Documents by their subject, each requested again after a while.
+/// A cache of documents keyed by subject. Each document is refreshed once it is too old.
 #[derive(Debug)]
 pub(crate) struct Documents<S, D> {
     life: Duration,
     kept: Mutex<Vec<Kept<S, D>>>,
 }
 
-/// A document with the time at which it was requested.
+/// A cached document and the time at which it was fetched.
 #[derive(Debug, Clone)]
 struct Kept<S, D> {
     at: Instant,
@@ -38,11 +40,11 @@ impl<S, D> Default for Documents<S, D> {
 }
 
 impl<S: Clone + PartialEq, D: Clone> Documents<S, D> {
-    /// Returns the document about a subject. `request` gets it from its maker; if that fails, the earlier one serves for as long as
-    /// policies accept its age.
+    /// Returns the document for `subject`, using `request` to fetch it from the vendor if it is missing or too old. If
+    /// the request fails, the previous document is returned, and remains usable for as long as policies accept its age.
     ///
     /// # Errors
-    /// That of the request, if there is no earlier document.
+    /// Returns the request's error if no previous document is cached.
     pub(crate) async fn get(&self, subject: &S, request: impl Future<Output = Result<D>>) -> Result<D> {
         let known = self.kept().iter().find(|one| one.subject == *subject).cloned();
         if let Some(known) = &known
@@ -66,7 +68,8 @@ impl<S: Clone + PartialEq, D: Clone> Documents<S, D> {
         }
     }
 
-    /// Keeps a document in place of the earlier one about its subject, or of the oldest.
+    /// Caches a document, replacing the previous document for its subject. Evicts the oldest document if the cache is
+    /// full.
     fn keep(&self, subject: S, document: D) {
         let mut kept = self.kept();
         kept.retain(|one| one.subject != subject);

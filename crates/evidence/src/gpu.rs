@@ -1,4 +1,4 @@
-//! Evidence of NVIDIA GPUs from the tool of their maker, and the reference values that their maker publishes.
+//! Collects GPU evidence with NVIDIA's attestation tool, and fetches the reference values that NVIDIA publishes.
 
 use std::{
     io::Read as _,
@@ -16,42 +16,43 @@ use strict_input::json::from_unique_json;
 
 use crate::{EvidenceError, Http, Result, documents::Documents, http::REQUEST_TIMEOUT};
 
-/// Device of the driver.
+/// The NVIDIA driver's control device.
 const DEVICE: &str = "/dev/nvidiactl";
 
-/// Time for the reports of all GPUs.
+/// Timeout for collecting the reports from all GPUs.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Maximum size of the output in bytes. Reports of eight GPUs have 100 KiB.
+/// Maximum size of the tool's output, in bytes. The reports from eight GPUs total 100 KiB.
 const MAX_BYTES: u64 = 512 << 10;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// NVIDIA's service for reference values, or a copy of it. Clones share the documents that it has sent.
+/// A client for NVIDIA's reference value (RIM) service, or a mirror of it. Clones share a cache of fetched documents.
 #[derive(Debug, Clone)]
 pub struct NvidiaReferences {
     http: Http,
     url: String,
-    /// By the name under which NVIDIA publishes them.
+    /// Cached reference documents, keyed by the name under which NVIDIA publishes them.
     documents: Arc<Documents<String, String>>,
 }
 
-/// A response of the service: a document in base64.
+/// A response from NVIDIA's RIM service, containing a base64-encoded document.
 #[derive(Deserialize)]
 struct Published {
     rim: String,
 }
 
 impl NvidiaReferences {
-    /// The address of NVIDIA's own service.
+    /// The URL of NVIDIA's public service.
     pub const DEFAULT_URL: &str = "https://rim.attestation.nvidia.com";
 
-    /// Uses the service at a URL.
+    /// Creates a client for the service at `url`.
     ///
     /// # Errors
-    /// [`EvidenceError::Unreachable`] if the HTTP client cannot be created.
+    /// Returns [`EvidenceError::Unreachable`] if the HTTP client cannot be created.
     pub fn at(url: &str) -> Result<Self> {
-        // NVIDIA has signed what it answers, and requests have no secrets.
+        // The server does not need to be authenticated, because NVIDIA signs the documents and requests contain no
+        // secrets.
         Ok(Self {
             http: Http::trusting_anybody(REQUEST_TIMEOUT)?.patient(),
             url: url.trim_end_matches('/').to_owned(),
@@ -59,17 +60,18 @@ impl NvidiaReferences {
         })
     }
 
-    /// Uses the service at the address in the environment variable `NVAT_RIM_SERVICE_BASE_URL`, or NVIDIA's own.
+    /// Creates a client for the URL in the `NVAT_RIM_SERVICE_BASE_URL` environment variable, defaulting to NVIDIA's
+    /// public service.
     ///
     /// # Errors
-    /// As [`Self::at`].
+    /// Fails in the same cases as [`Self::at`].
     pub fn of_environment() -> Result<Self> {
         let url = std::env::var("NVAT_RIM_SERVICE_BASE_URL");
         let url = url.ok().filter(|url| !url.is_empty());
         Self::at(url.as_deref().unwrap_or(Self::DEFAULT_URL))
     }
 
-    /// Returns the reference values for GPUs, whose evidence is a list of NVIDIA's SDK.
+    /// Fetches the reference documents for `gpus`, an evidence list in the format of NVIDIA's SDK.
     async fn of(&self, gpus: &Value) -> Result<Vec<String>> {
         let names = gpu_reference_names(gpus.clone()).map_err(|why| EvidenceError::malformed("the GPUs", why))?;
         let mut documents = Vec::new();
@@ -88,31 +90,31 @@ impl NvidiaReferences {
             .decode(published.rim)
             .map_err(|why| odd(why.to_string()))?;
         let document = String::from_utf8(document).map_err(|why| odd(why.to_string()))?;
-        // The connection proves nothing, and the document is kept.
+        // Validate the document before it is cached, because the connection is not authenticated.
         check_gpu_references(&document).map_err(|why| odd(why.to_string()))?;
         Ok(document)
     }
 }
 
-/// Answers of the driver, without spaces and in small letters, for GPUs in good order, and for those in developer mode, in which the
-/// host can read their memory. Their reports do not name it.
+/// The output of `nvidia-smi`, lowercased and without spaces, when developer mode is off and on. Developer mode lets
+/// the host read GPU memory, and GPU reports do not reveal it.
 const GOOD_MODE: &str = "devtoolsmode:off";
 const DEVELOPER_MODE: &str = "devtoolsmode:on";
 
-/// Maximum number of characters of an unknown answer that an error repeats.
+/// Maximum number of characters of unrecognised driver output to include in an error.
 const MAX_SHOWN_CHARACTERS: usize = 200;
 
-/// NVIDIA's command `nvattest`, of its attestation SDK.
+/// Collects GPU evidence with `nvattest`, the command-line tool in NVIDIA's attestation SDK.
 #[derive(Debug, Clone)]
 pub struct NvidiaTool {
     program: PathBuf,
-    /// The command `nvidia-smi`, which asks the driver.
+    /// Path to `nvidia-smi`, which is used to query the driver.
     driver: Option<PathBuf>,
     references: Option<NvidiaReferences>,
 }
 
 impl NvidiaTool {
-    /// Uses the program at a path.
+    /// Uses the `nvattest` binary at the given path.
     #[must_use]
     pub fn at(program: impl Into<PathBuf>) -> Self {
         Self {
@@ -122,7 +124,7 @@ impl NvidiaTool {
         }
     }
 
-    /// Has the driver asked for the mode of the GPUs, by the program `nvidia-smi` at a path.
+    /// Enables the GPU developer mode check, using the `nvidia-smi` binary at the given path.
     #[must_use]
     pub fn with_driver(self, program: impl Into<PathBuf>) -> Self {
         Self {
@@ -131,7 +133,7 @@ impl NvidiaTool {
         }
     }
 
-    /// Sends reference values of this service with the reports.
+    /// Attaches reference values from `references` to the GPU reports.
     #[must_use]
     pub fn with_references(self, references: NvidiaReferences) -> Self {
         Self {
@@ -140,7 +142,7 @@ impl NvidiaTool {
         }
     }
 
-    /// Finds the program in `PATH`; `None` on a machine without it or without GPUs.
+    /// Finds `nvattest` in `PATH`. Returns `None` if it is not installed or the machine has no NVIDIA GPUs.
     #[must_use]
     pub fn find() -> Option<Self> {
         if !Path::new(DEVICE).exists() {
@@ -158,12 +160,12 @@ impl NvidiaTool {
         })
     }
 
-    /// Adds reports of the GPUs to the evidence of their machine. They are over the nonce that stands for the key and the
-    /// nonce which that evidence binds.
+    /// Adds GPU reports to a machine's evidence. The reports' nonce is derived from the public key and nonce that the
+    /// machine's evidence binds.
     ///
     /// # Errors
-    /// [`EvidenceError::Malformed`] if the program fails, or writes no evidence, and unless the driver says that the GPUs are not in
-    /// developer mode.
+    /// Returns [`EvidenceError::Malformed`] if `nvattest` fails or outputs no evidence, or if the driver does not
+    /// confirm that developer mode is off.
     pub async fn add_to(
         &self,
         machine: &dyn ParsedEvidence,
@@ -185,7 +187,8 @@ impl NvidiaTool {
             Some(service) => service.of(&gpus).await,
             None => Ok(Vec::new()),
         };
-        // A policy tells whether the service needs them. There are none yet for the newest versions.
+        // Continue without reference values, because the attestation policy decides whether they are required. They are
+        // not yet published for the newest versions.
         let references = references.unwrap_or_else(|why| {
             tracing::warn!(%why, "sending the GPU measurements without NVIDIA's reference values");
             Vec::new()
@@ -207,8 +210,8 @@ impl NvidiaTool {
     }
 }
 
-/// Refuses GPUs in developer mode, and unknown answers: NVIDIA does not promise that the text stays the same. The program that asks is
-/// part of what the machine has measured, so members can rely on it.
+/// Fails if any GPU is in developer mode. Unrecognised output also fails, because NVIDIA does not guarantee a stable
+/// format. Members can rely on this check because the program that performs it is part of the machine's measurement.
 fn check_mode(driver: &Path) -> Result<(), String> {
     let answer = run(driver, &["conf-compute", "-d"]).map_err(|why| format!("{}: {why}", driver.display()))?;
     let answer = String::from_utf8_lossy(&answer);
@@ -231,7 +234,7 @@ fn check_mode(driver: &Path) -> Result<(), String> {
     ))
 }
 
-/// Returns the list of reports that NVIDIA's program collects.
+/// Runs `nvattest` and returns the list of GPU reports.
 fn collect(program: &Path, nonce: &[u8; 32]) -> Result<Value, String> {
     let nonce = hex::encode(nonce);
     let arguments = [
@@ -269,7 +272,7 @@ fn run(program: &Path, arguments: &[&str]) -> Result<Vec<u8>, String> {
         match child.try_wait().map_err(|why| why.to_string())? {
             Some(status) => break status,
             None if started.elapsed() > TIMEOUT => {
-                // It may have ended by itself.
+                // Ignore errors, because the process may already have exited.
                 let _ = child.kill();
                 let _ = child.wait();
                 return Err(format!("the command timed out after {TIMEOUT:?}"));
@@ -295,7 +298,7 @@ mod tests {
 
     const NOW: i64 = 1_800_000_000;
 
-    /// A program that answers like NVIDIA's for one nonce.
+    /// Creates a mock `nvattest` script that returns evidence for one specific nonce.
     fn tool(directory: &Path, gpu: &Gpu, nonce: &[u8; 32]) -> NvidiaTool {
         let program = directory.join("nvattest");
         let answer = serde_json::json!({ "evidences": [gpu.evidence(nonce).unwrap()], "result_code": 0 });

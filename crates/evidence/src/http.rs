@@ -1,4 +1,4 @@
-//! An HTTP client with limits on time and size, and without redirects.
+//! An HTTP client that enforces time and size limits and does not follow redirects.
 
 use std::{ops::RangeInclusive, path::Path, time::Duration};
 
@@ -11,62 +11,64 @@ use rustls::crypto::aws_lc_rs;
 
 use crate::{EvidenceError, Result};
 
-/// Timeout of a request, from name resolution to the last byte of the response. Agents wait for slow hardware.
+/// Timeout for a whole request, from name resolution to the last byte of the response. It allows for agents that wait
+/// on slow hardware.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// Maximum size of a response, in bytes; genuine ones have less than 40 KiB.
+/// Maximum response size, in bytes. Genuine responses are smaller than 40 KiB.
 pub(crate) const MAX_RESPONSE_BYTES: usize = 256 << 10;
-/// Maximum number of characters of an error response that an error message repeats.
+/// Maximum number of characters of an error response's body to include in an error message.
 const MAX_SHOWN_CHARACTERS: usize = 300;
-/// Timeout for reading an error response.
+/// Timeout for reading an error response's body.
 const ERROR_BODY_TIMEOUT: Duration = Duration::from_secs(1);
-/// Retries of a patient client, and its longest pause before one: as in Intel's client for its Trust Authority.
+/// The retry count and maximum retry delay for clients with retries enabled. Both match Intel's Trust Authority client.
 const RETRIES: u32 = 2;
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 
-/// An HTTP client for small documents that carry their own proof. It follows no redirects, and reaches other machines through
-/// the proxy that the environment names ([`net::proxy::Route`]).
+/// An HTTP client for small, self-authenticating documents. It does not follow redirects, and connects to other
+/// machines through the proxy configured in the environment ([`net::proxy::Route`]).
 #[derive(Debug, Clone)]
 pub struct Http {
     /// The client for direct connections.
     client: Client,
     trust: Trust,
-    /// Whether the servers are agents beside this process, which no proxy reaches.
+    /// Whether the servers are local agents, which must be reached without a proxy.
     is_beside: bool,
     limit: Duration,
-    /// Retries after a temporary error status.
+    /// Maximum number of retries after a temporary error status.
     retries: u32,
 }
 
-/// The servers that a client accepts.
+/// Determines which TLS server certificates a client accepts.
 #[derive(Debug, Clone, Copy)]
 enum Trust {
-    /// Those with a certificate that the root certificates of the operating system verify.
+    /// Accepts certificates that chain to the operating system's trusted roots.
     System,
-    /// All.
+    /// Accepts any certificate.
     Anybody,
 }
 
 impl Http {
-    /// Creates a client with a timeout for each request, which trusts the root certificates of the operating system.
+    /// Creates a client that trusts the operating system's root certificates. `limit` is the timeout for each request.
     ///
     /// # Errors
-    /// [`EvidenceError::Unreachable`] if the client cannot be created.
+    /// Returns [`EvidenceError::Unreachable`] if the client cannot be created.
     pub fn new(limit: Duration) -> Result<Self> {
         Self::build(Trust::System, false, limit)
     }
 
-    /// As [`Self::new`], for agents that run beside this process: their addresses are never reached through a proxy.
+    /// Like [`Self::new`], but never uses a proxy. Intended for agents that run alongside this process.
     ///
     /// # Errors
-    /// As [`Self::new`].
+    /// Fails in the same cases as [`Self::new`].
     pub fn beside(limit: Duration) -> Result<Self> {
         Self::build(Trust::System, true, limit)
     }
 
-    /// Creates a client that accepts any TLS certificate, for documents whose origin is verified from their content.
+    /// Creates a client that accepts any TLS certificate, for fetching documents that are authenticated by their
+    /// content.
     ///
     /// # Errors
-    /// As [`Self::new`].
+    /// Fails in the same cases as [`Self::new`].
     pub fn trusting_anybody(limit: Duration) -> Result<Self> {
         Self::build(Trust::Anybody, false, limit)
     }
@@ -81,7 +83,7 @@ impl Http {
         Self::with(trust.builder()?, trust, is_beside, limit)
     }
 
-    /// Creates a client whose direct connections are those of `builder`.
+    /// Creates a client that uses `builder` for direct connections.
     fn with(builder: ClientBuilder, trust: Trust, is_beside: bool, limit: Duration) -> Result<Self> {
         let client = builder.no_proxy().timeout(limit).build().map_err(impossible)?;
         Ok(Self {
@@ -93,8 +95,8 @@ impl Http {
         })
     }
 
-    /// Repeats requests after a temporary error status, unless the server asks for a long pause. For services that no other one
-    /// replaces.
+    /// Enables retries after a temporary error status, unless the server asks for a long delay. Intended for services
+    /// that have no fallback.
     pub(crate) fn patient(self) -> Self {
         Self {
             retries: RETRIES,
@@ -102,7 +104,7 @@ impl Http {
         }
     }
 
-    /// Returns the client for a URL, with the way that it takes.
+    /// Returns the client to use for `url`, and the proxy route if there is one.
     fn client_for(&self, url: &str) -> Result<(Client, Option<Route>)> {
         if self.is_beside {
             return Ok((self.client.clone(), None));
@@ -123,10 +125,10 @@ impl Http {
         Ok((client, Some(route)))
     }
 
-    /// Sends a `GET` request.
+    /// Sends a `GET` request and returns the response body.
     ///
     /// # Errors
-    /// No response in time, a response over the size limit, or any status but 200.
+    /// Fails on a timeout, a response over the size limit, or any status other than 200.
     pub async fn get(&self, url: &str, headers: &[(&'static str, &'static str)]) -> Result<Vec<u8>> {
         let (client, route) = self.client_for(url)?;
         let request = client.request(Method::GET, url);
@@ -136,10 +138,10 @@ impl Http {
         self.fetch(url, request, route.as_ref()).await
     }
 
-    /// As [`Self::get`], and returns the first of these headers that the response has, too.
+    /// Like [`Self::get`], but also returns the value of the first of `headers` that is present in the response.
     ///
     /// # Errors
-    /// As [`Self::get`].
+    /// Fails in the same cases as [`Self::get`].
     pub async fn get_with_header(&self, url: &str, headers: &[&str]) -> Result<(Vec<u8>, Option<String>)> {
         let (client, route) = self.client_for(url)?;
         let request = client.request(Method::GET, url);
@@ -149,10 +151,10 @@ impl Http {
         Ok((self.read(url, &mut response).await?, value))
     }
 
-    /// Sends a `POST` request, with a JSON body if there is one.
+    /// Sends a `POST` request with an optional JSON body, and returns the response body.
     ///
     /// # Errors
-    /// As [`Self::get`].
+    /// Fails in the same cases as [`Self::get`].
     pub async fn post(&self, url: &str, body: Option<&serde_json::Value>) -> Result<Vec<u8>> {
         let (client, route) = self.client_for(url)?;
         let request = client.request(Method::POST, url);
@@ -163,10 +165,10 @@ impl Http {
         self.fetch(url, request, route.as_ref()).await
     }
 
-    /// Sends a request with a key of the caller in a header: `POST` with a JSON body, or `GET`.
+    /// Sends a request with the caller's API key in a header. Uses `POST` if there is a JSON body, and `GET` otherwise.
     ///
     /// # Errors
-    /// As [`Self::get`].
+    /// Fails in the same cases as [`Self::get`].
     pub(crate) async fn authorized(
         &self,
         url: &str,
@@ -182,23 +184,23 @@ impl Http {
         self.fetch(url, request, route.as_ref()).await
     }
 
-    /// Sends a JSON document. Any status of success will do, and the content of the response is ignored.
+    /// Posts a JSON document. Any 2xx status counts as success, and the response body is ignored.
     ///
     /// # Errors
-    /// No response in time, or another status.
+    /// Fails on a timeout or a non-2xx status.
     pub async fn deliver(&self, url: &str, document: &serde_json::Value) -> Result<()> {
         let (client, route) = self.client_for(url)?;
         let request = client.request(Method::POST, url).json(document);
         self.send(url, request, route.as_ref(), 200..=299).await.map(drop)
     }
 
-    /// Sends a request, and returns the body of the response.
+    /// Sends a request and returns the response body.
     async fn fetch(&self, url: &str, request: RequestBuilder, route: Option<&Route>) -> Result<Vec<u8>> {
         let mut response = self.send(url, request, route, 200..=200).await?;
         self.read(url, &mut response).await
     }
 
-    /// Sends a request, and returns the response if it has an accepted status.
+    /// Sends a request and returns the response if its status is in `accepted`.
     async fn send(
         &self,
         url: &str,
@@ -254,7 +256,7 @@ impl Http {
 
 impl Trust {
     fn builder(self) -> Result<ClientBuilder> {
-        // A server that is told no encoding may choose any (RFC 9110 section 12.5.3).
+        // Without an `Accept-Encoding` header, a server can choose any content encoding (RFC 9110 section 12.5.3).
         let headers = HeaderMap::from_iter([(ACCEPT_ENCODING, HeaderValue::from_static("identity"))]);
         let builder = net::proxy::client_builder().default_headers(headers);
         match self {
@@ -263,8 +265,8 @@ impl Trust {
                 Ok(builder.tls_backend_preconfigured(tls))
             }
             Self::Anybody => {
-                // The library needs an installed provider for its own configuration. One that is installed already serves
-                // as well.
+                // The HTTP library needs a default crypto provider to build its own TLS configuration. If a provider is
+                // already installed, that works too.
                 let _ = aws_lc_rs::default_provider().install_default();
                 Ok(builder.tls_danger_accept_invalid_certs(true))
             }
@@ -272,8 +274,8 @@ impl Trust {
     }
 }
 
-/// Describes a response with another status than 200. The body is repeated for error statuses only, since others could
-/// contain a secret.
+/// Builds the error for a response with an unexpected status. The body is included only for 4xx and 5xx statuses,
+/// because other responses could contain a secret.
 async fn refusal(url: &str, response: &mut Response) -> EvidenceError {
     let status = response.status();
     let retry_after = net::proxy::retry_after(response.headers());
@@ -297,7 +299,7 @@ async fn refusal(url: &str, response: &mut Response) -> EvidenceError {
     }
 }
 
-/// Formats untrusted text on one line, with control characters and invisible ones escaped.
+/// Formats untrusted text on one line, escaping control and invisible characters.
 fn shown(text: &[u8]) -> String {
     let text = String::from_utf8_lossy(text);
     let text = text.trim();

@@ -1,4 +1,4 @@
-//! Quotes of Intel TDX guests from their kernel, and the collateral that their verification needs.
+//! Obtains Intel TDX quotes from the guest kernel, and the collateral needed to verify them.
 
 use std::{fmt, path::PathBuf, pin::Pin};
 
@@ -16,13 +16,15 @@ use crate::{
     tsm,
 };
 
-/// The kernel's name of the TDX provider.
+/// The kernel's name for the TDX report provider.
 const PROVIDER: &str = "tdx_guest";
 
-/// Address of Intel's revocation list of the root, which its own service has elsewhere.
+/// URL of the revocation list for Intel's root CA. Intel hosts it separately from its Provisioning Certification
+/// Service.
 const ROOT_LIST: &str = "https://certificates.trustedservices.intel.com/IntelSGXRootCA.der";
 
-/// Intel's *Provisioning Certification Service*, or a cache of it (PCCS), such as clouds have.
+/// A client for Intel's *Provisioning Certification Service*, or for a caching service (PCCS) such as cloud providers
+/// run.
 #[derive(Debug)]
 pub struct IntelService {
     http: Http,
@@ -31,17 +33,19 @@ pub struct IntelService {
 }
 
 impl IntelService {
-    /// The address of Intel's own service.
+    /// The URL of Intel's public service.
     pub const DEFAULT_URL: &str = "https://api.trustedservices.intel.com";
 
-    /// Uses the service at a URL without a path, or with that of Intel's own settings (`/sgx/certification/v4/`).
+    /// Creates a client for the service at `url`. The URL can have no path, or the `/sgx/certification/v4/` path used
+    /// in Intel's configuration files.
     ///
     /// # Errors
-    /// [`EvidenceError::Unreachable`] if the HTTP client cannot be created.
+    /// Returns [`EvidenceError::Unreachable`] if the HTTP client cannot be created.
     pub fn at(url: &str) -> Result<Self> {
         let url = url.trim_end_matches('/');
         let url = url.strip_suffix("/sgx/certification/v4").unwrap_or(url);
-        // Intel has signed what it answers, and requests have no secrets.
+        // The server does not need to be authenticated, because Intel signs the collateral and requests contain no
+        // secrets.
         Ok(Self {
             http: Http::trusting_anybody(REQUEST_TIMEOUT)?.patient(),
             url: url.to_owned(),
@@ -49,19 +53,20 @@ impl IntelService {
         })
     }
 
-    /// Uses the service at the address in the environment variable `PCCS_URL`, or Intel's own.
+    /// Creates a client for the URL in the `PCCS_URL` environment variable, defaulting to Intel's public service.
     ///
     /// # Errors
-    /// As [`Self::at`].
+    /// Fails in the same cases as [`Self::at`].
     pub fn of_environment() -> Result<Self> {
         let url = std::env::var("PCCS_URL").ok().filter(|url| !url.is_empty());
         Self::at(url.as_deref().unwrap_or(Self::DEFAULT_URL))
     }
 
-    /// Returns the collateral for a quote, which is kept for later ones from the same model of processor.
+    /// Returns the collateral for a quote. It is cached for later quotes from the same CPU model.
     ///
     /// # Errors
-    /// [`EvidenceError::Malformed`] for a quote that names no processor, and errors of the service.
+    /// Returns [`EvidenceError::Malformed`] if the quote does not identify a CPU, and propagates errors from the
+    /// service.
     pub async fn collateral(&self, quote: &[u8]) -> Result<Collateral> {
         let processor = Processor::of_quote(quote).map_err(|why| EvidenceError::malformed("the TDX quote", why))?;
         self.collateral.get(&processor, self.request(&processor)).await
@@ -107,7 +112,7 @@ impl IntelService {
         Collateral::from_json(collateral).map_err(|why| EvidenceError::malformed(&self.url, why))
     }
 
-    /// Requests a document, with the certificates of its signer, which are in a header.
+    /// Fetches a collateral document and its signer's certificate chain, which the service sends in a response header.
     async fn get(&self, path: &str, headers: &[&str]) -> Result<(Vec<u8>, String)> {
         let url = format!("{}{path}", self.url);
         let (body, chain) = self.http.get_with_header(&url, headers).await?;
@@ -118,18 +123,19 @@ impl IntelService {
     }
 }
 
-/// Provides quotes of a guest of Intel TDX.
+/// A source of Intel TDX quotes.
 pub trait Quotes: fmt::Debug + Send + Sync {
-    /// Returns a quote with these report data.
+    /// Returns a quote that contains `report_data`.
     ///
     /// # Errors
-    /// [`EvidenceError::File`] or [`EvidenceError::Kernel`] if this machine has none.
+    /// Returns [`EvidenceError::File`] or [`EvidenceError::Kernel`] if this machine cannot produce quotes.
     fn quote(&self, report_data: [u8; 64]) -> Pin<Box<dyn Future<Output = Result<Vec<u8>>> + Send + '_>>;
 }
 
-/// Quotes from the kernel of a TDX guest (configfs-tsm), with collateral of a service.
+/// An evidence source that obtains quotes from a TDX guest's kernel (configfs-tsm) and collateral from an
+/// [`IntelService`].
 ///
-/// **This source needs hardware, and was never run on any.**
+/// **This source requires TDX hardware and has not been tested on it.**
 #[derive(Debug)]
 pub struct TdxKernel {
     directory: PathBuf,
@@ -137,7 +143,8 @@ pub struct TdxKernel {
 }
 
 impl TdxKernel {
-    /// Creates a source from the mount point, usually [`KernelReports::DEFAULT_DIRECTORY`](crate::KernelReports).
+    /// Creates a source that uses the configfs-tsm `directory`, usually
+    /// [`KernelReports::DEFAULT_DIRECTORY`](crate::KernelReports).
     #[must_use]
     pub fn new(directory: impl Into<PathBuf>, service: IntelService) -> Self {
         Self {
@@ -146,7 +153,7 @@ impl TdxKernel {
         }
     }
 
-    /// Returns whether the device of a TDX guest exists.
+    /// Returns whether the TDX guest device exists on this machine.
     #[must_use]
     pub fn is_here() -> bool {
         std::path::Path::new("/dev/tdx_guest").exists()

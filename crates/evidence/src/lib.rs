@@ -1,26 +1,30 @@
 //! Obtains attestation evidence for this process.
 //!
-//! A [`Source`] provides evidence that binds a public key; its recipient verifies it with [`attestation`]. The
-//! environment of a source (a directory of the kernel, the URL of an agent) is passed in, so everything but the
-//! hardware is tested.
+//! A [`Source`] provides evidence that binds a public key, and the recipient verifies that evidence with
+//! [`attestation`]. Each source takes its environment, such as a kernel directory or an agent URL, as a parameter, so
+//! everything except the hardware can be tested.
 //!
-//! | source | where |
+//! | Source | Environment |
 //! |---|---|
-//! | [`KernelReports`] | a guest of SEV-SNP whose kernel has configfs-tsm; the only one that needs hardware |
-//! | [`SkrAgent`] | a container on Azure with an attestation agent |
-//! | [`CvmAgent`] | a confidential virtual machine on Azure, with an agent that reads the virtual TPM |
-//! | [`KataAgent`] | a Kata guest on SEV-SNP or Intel TDX, a virtual machine of Azure on TDX, or an AWS Nitro Enclave, whose guest components have an evidence endpoint |
-//! | [`TdxKernel`] | a guest of Intel TDX whose kernel has configfs-tsm |
-//! | [`ConfidentialSpace`] | a container in Google Confidential Space, whose launcher has tokens of its verifier |
-//! | [`TrustAuthority`] | a guest of Intel TDX that has Intel Trust Authority appraise its quote |
-//! | [`Canned`] | a file with recorded evidence and the key pair that it binds |
+//! | [`KernelReports`] | An SEV-SNP guest whose kernel supports configfs-tsm. Requires real hardware. |
+//! | [`SkrAgent`] | An Azure container with an attestation agent. |
+//! | [`CvmAgent`] | An Azure confidential VM with an agent that reads the virtual TPM. |
+//! | [`KataAgent`] | A Kata guest on SEV-SNP or Intel TDX, an Azure TDX VM or an AWS Nitro Enclave, whose guest components expose an evidence endpoint. |
+//! | [`TdxKernel`] | An Intel TDX guest whose kernel supports configfs-tsm. Requires real hardware. |
+//! | [`ConfidentialSpace`] | A container in Google Confidential Space, whose launcher provides tokens from Google's verifier. |
+//! | [`TrustAuthority`] | An Intel TDX guest whose quote is appraised by Intel Trust Authority. |
+//! | [`Canned`] | A file with recorded evidence and the key pair that it binds. |
 //!
-//! [`FirstOf`] uses the first of several sources that can be reached. [`Certificates`] finds the certificate chain of a
-//! processor in a directory, or at servers of AMD or Azure; [`Certified`] uses it to replace outdated chains.
-//! [`IntelService`] has the collateral of TDX quotes. [`NvidiaTool`] adds reports of GPUs, with the reference values of
-//! [`NvidiaReferences`].
+//! Other types support these sources:
 //!
-//! [`DerivedKeys`] seal data that only the same guest on the same processor may read; [`GuestDevice`] asks the processor for them.
+//! - [`FirstOf`] uses the first reachable source from a list.
+//! - [`Certificates`] finds a CPU's certificate chain in a directory or on AMD's or Azure's servers, and [`Certified`]
+//!   uses it to replace outdated chains.
+//! - [`IntelService`] provides the collateral for TDX quotes.
+//! - [`NvidiaTool`] adds GPU reports, with reference values from [`NvidiaReferences`].
+//!
+//! [`DerivedKeys`] provides keys for sealing data, so that only the same guest on the same CPU can read it.
+//! [`GuestDevice`] obtains these keys from the CPU.
 
 #![warn(missing_docs)]
 
@@ -53,56 +57,59 @@ pub use table::extended_report;
 pub use trust_authority::TrustAuthority;
 pub use tsm::KernelReports;
 
-/// The result type of this crate.
+/// The result type for this crate's fallible operations.
 pub type Result<T, E = EvidenceError> = std::result::Result<T, E>;
 
-/// The future of a request for evidence.
+/// The future returned by [`Source::evidence`].
 pub type Obtaining<'a> = Pin<Box<dyn Future<Output = Result<Document>> + Send + 'a>>;
 
-/// The future of a request for evidence of any kind.
+/// The future returned by [`Source::any_evidence`].
 pub type ObtainingAny<'a> = Pin<Box<dyn Future<Output = Result<Box<dyn ParsedEvidence>>> + Send + 'a>>;
 
 /// A source of attestation evidence.
 pub trait Source: Send + Sync {
-    /// Obtains evidence that binds a public key, given as the bytes of its PEM, and the verifier's nonce, if freshness
-    /// is required (D28). The evidence is not verified.
+    /// Obtains evidence that binds a PEM-encoded public key and, if freshness is required, the verifier's nonce (D28).
+    /// The returned evidence has not been verified.
     ///
     /// # Errors
-    /// [`EvidenceError`], which says what to do; [`EvidenceError::NoNonce`] if the source cannot bind a nonce.
+    /// Returns an [`EvidenceError`] that explains how to fix the problem, such as [`EvidenceError::NoNonce`] if the
+    /// source cannot bind a nonce.
     fn evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> Obtaining<'a>;
 
-    /// As [`Self::evidence`], for all kinds of evidence. Programs match on the variants of [`Document`], so kinds that were
-    /// added later have none, and sources of them implement this method.
+    /// Like [`Self::evidence`], but supports every kind of evidence.
+    ///
+    /// Newer kinds of evidence have no [`Document`] variant, because existing callers match on those variants. Sources
+    /// of such evidence implement this method.
     ///
     /// # Errors
-    /// As [`Self::evidence`].
+    /// Fails in the same cases as [`Self::evidence`].
     fn any_evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> ObtainingAny<'a> {
         Box::pin(async move { Ok(self.evidence(public_key_pem, nonce).await?.into_evidence()) })
     }
 }
 
-/// Pause before the first retry, unless the server sends `retry-after` (as in CCF).
+/// Delay before the first retry, unless the server sends `retry-after`. This matches CCF.
 const RETRY_PAUSE: Duration = Duration::from_secs(3);
 
-/// Longest pause. If a server asks for more, the next one is used.
+/// Maximum retry delay. If a server asks for a longer delay, the next server is tried instead.
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(60);
 
-/// An error in obtaining evidence. Each message names the part to check.
+/// An error that occurred while obtaining evidence. Each message identifies the component to check.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum EvidenceError {
     /// A file or directory cannot be accessed.
     #[error("{}: {source}", path.display())]
     File {
-        /// The file or directory.
+        /// The path that could not be accessed.
         path: PathBuf,
-        /// The error of the file system.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The kernel returned something other than a report of the expected processor.
+    /// The kernel returned something other than a report from the expected type of CPU.
     #[error("{}: {found}. This machine must be an SEV-SNP or Intel TDX guest", path.display())]
     Kernel {
-        /// The directory of the request.
+        /// The configfs-tsm directory for the report request.
         path: PathBuf,
         /// The unexpected content.
         found: String,
@@ -110,17 +117,17 @@ pub enum EvidenceError {
     /// A connection or request failed.
     #[error("{url} is unreachable: {why}")]
     Unreachable {
-        /// The URL.
+        /// The requested URL.
         url: String,
-        /// The cause.
+        /// Why the request failed.
         why: String,
     },
     /// A request timed out.
     #[error("{url}: no complete response within {0:?}", limit)]
     Slow {
-        /// The URL.
+        /// The requested URL.
         url: String,
-        /// The timeout.
+        /// The timeout that was exceeded.
         limit: Duration,
     },
     /// A server responded with an error status.
@@ -130,41 +137,41 @@ pub enum EvidenceError {
         if said.is_empty() { "" } else { ": " }
     )]
     Refused {
-        /// The URL.
+        /// The requested URL.
         url: String,
         /// The HTTP status.
         status: u16,
         /// The beginning of the response body, escaped.
         said: String,
-        /// The value of `retry-after`.
+        /// The delay from the `retry-after` header, if present.
         retry_after: Option<Duration>,
     },
     /// A response exceeds the size limit.
     #[error("the response from {url} is larger than {limit} bytes")]
     TooLarge {
-        /// The URL.
+        /// The requested URL.
         url: String,
-        /// The limit.
+        /// The size limit, in bytes.
         limit: usize,
     },
     /// A file or response is malformed.
     #[error("{place}: {why}")]
     Malformed {
-        /// The file or URL.
+        /// The file path or URL that the data came from.
         place: String,
-        /// The reason.
+        /// What is wrong with the data.
         why: String,
     },
-    /// The report does not identify the processor's certificate chain.
+    /// The report lacks the information needed to request the CPU's certificate chain.
     #[error("cannot request the processor certificates: {0}")]
     Unnamed(&'static str),
-    /// The certificate chain of the processor was not found.
+    /// The CPU's certificate chain was not found.
     #[error("no certificates were found for the processor: {0}")]
     NotFound(String),
     /// The evidence failed verification.
     #[error("the evidence from {place} failed verification: {source}")]
     NotProven {
-        /// The source of the evidence.
+        /// Where the evidence came from.
         place: String,
         /// The failed check.
         source: Rejection,
@@ -175,36 +182,36 @@ pub enum EvidenceError {
     /// The source cannot bind a nonce.
     #[error("the contract's policy requires a nonce, but {place} cannot include a nonce in its evidence: {why}")]
     NoNonce {
-        /// The source.
+        /// The URL or path of the evidence source.
         place: String,
-        /// The reason.
+        /// Why the source cannot bind a nonce.
         why: &'static str,
     },
-    /// The processor derives no key.
+    /// The CPU failed to derive a key.
     #[error("failed to derive a key for this guest from the processor (/dev/sev-guest): {why}")]
     DerivedKey {
-        /// The error of the device or firmware.
+        /// The error reported by the device or firmware.
         why: String,
     },
-    /// The evidence has no variant of [`Document`].
+    /// This kind of evidence cannot be represented as a [`Document`].
     #[error("evidence from {0} cannot be returned as a Document. Use Source::any_evidence")]
     NoDocument(&'static str),
-    /// Recorded evidence binds its own key only.
+    /// Recorded evidence was requested for a key other than the key that it binds.
     #[error("the evidence in {} is only valid for the key stored in that file. Use that key", path.display())]
     OtherKey {
-        /// The file.
+        /// The file that contains the recorded evidence.
         path: PathBuf,
     },
 }
 
 impl EvidenceError {
-    /// Creates the error for a file that cannot be accessed.
+    /// Returns a function that converts an I/O error for `path` into an `EvidenceError`.
     fn file(path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Self {
         let path = path.into();
         move |source| Self::File { path, source }
     }
 
-    /// Combines the errors of several sources.
+    /// Combines the errors from several sources.
     fn all(mut failures: Vec<Self>) -> Self {
         match (failures.pop(), failures.is_empty()) {
             (Some(only), true) => only,
@@ -215,12 +222,13 @@ impl EvidenceError {
         }
     }
 
-    /// Returns the pause before a retry; `None` if a retry is useless, or the server asks for too long a pause. A server that
-    /// refuses requests for now is given twice as much time after each of the `earlier` refusals.
+    /// Returns the delay before the next retry, or `None` if retrying cannot help or the server asks for too long a
+    /// delay. For temporary error statuses, the delay doubles with each of the `earlier` failures.
     fn pause(&self, earlier: u32) -> Option<Duration> {
         match self {
             Self::Unreachable { .. } | Self::Slow { .. } => Some(RETRY_PAUSE),
-            // Azure's metadata service answers 410 while it is updated (`instance-metadata-service.md`, errors and debugging).
+            // Azure's metadata service responds with 410 while it is being updated (`instance-metadata-service.md`,
+            // "Errors and debugging").
             Self::Refused {
                 status: 408 | 410 | 429 | 500..=599,
                 retry_after,
@@ -235,7 +243,6 @@ impl EvidenceError {
         }
     }
 
-    /// Creates the error for a malformed file or response.
     fn malformed(place: impl Into<String>, why: impl ToString) -> Self {
         Self::Malformed {
             place: place.into(),
@@ -244,7 +251,7 @@ impl EvidenceError {
     }
 }
 
-/// Explains status 429.
+/// Returns a rate-limiting hint for status 429, and an empty string for other statuses.
 fn hint(status: u16, retry_after: Option<Duration>) -> String {
     match (status, retry_after) {
         (429, Some(pause)) => format!(" (too many requests; try again in {pause:?})"),
@@ -253,17 +260,17 @@ fn hint(status: u16, retry_after: Option<Duration>) -> String {
     }
 }
 
-/// Several possible sources. The first that can be reached is used.
+/// An evidence source that tries several sources in order and uses the first that is reachable.
 pub struct FirstOf(Vec<Box<dyn Source>>);
 
 impl FirstOf {
-    /// Combines sources, in the order of their use.
+    /// Creates a source that tries `sources` in the given order.
     #[must_use]
     pub fn new(sources: Vec<Box<dyn Source>>) -> Self {
         Self(sources)
     }
 
-    /// Asks the sources in their order until one can be reached.
+    /// Calls each source in order until one is reachable, and returns its result.
     async fn first<'a, T, F>(&'a self, ask: impl Fn(&'a dyn Source) -> F) -> Result<T>
     where
         F: Future<Output = Result<T>>,

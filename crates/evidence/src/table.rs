@@ -1,34 +1,34 @@
-//! The table of certificates that the host provides to its guest.
+//! Parses the SEV-SNP certificate table that the host provides to its guest.
 
 use attestation::{host_certificate, snp};
 use crypto::Certificate;
 
 use crate::{EvidenceError, Result};
 
-/// Size of an entry in bytes: a GUID, and offset and length of its certificate.
+/// Size of a table entry in bytes. An entry holds a GUID and the offset and length of a certificate.
 const ENTRY_BYTES: usize = 24;
-/// Maximum number of entries that are read.
+/// Maximum number of table entries to read.
 const MAX_ENTRIES: usize = 16;
 
-/// GUIDs of certificates in memory order (AMD publication 56421, GHCB specification, section 4.1.8.1).
+/// Certificate GUIDs, in their in-memory byte order (AMD publication 56421, GHCB specification, section 4.1.8.1).
 const VCEK: &str = "63da758de6644564adc5f4b93be8accd";
 const VLEK: &str = "a8074bc2a25a483eaae639c045a0b8a1";
 const ASK: &str = "4ab7b379bbac4fe4a02f05aef327c782";
 const ARK: &str = "c0b406a4a803495297433fb6014cd0ae";
 
-/// The certificate table that the host provides to its guest with a report. It is untrusted.
+/// The untrusted certificate table that the host provides to its guest along with a report.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Table {
-    /// The certificate of the key that signed the report.
+    /// The certificate for the key that signed the report (a VCEK or VLEK).
     pub(crate) chip: Option<Certificate>,
-    /// Its issuer.
+    /// The intermediate CA certificate that issued the chip's certificate.
     pub(crate) intermediate: Option<Certificate>,
-    /// The root certificate.
+    /// The AMD root certificate (ARK).
     pub(crate) root: Option<Certificate>,
 }
 
-/// Splits an extended report, as the kernel and tools return it: the report of the processor, and the certificates of the host. `None` for
-/// other bytes.
+/// Splits an extended report, as returned by the kernel and by tools, into the CPU's report and the host's PEM
+/// certificate chain. Returns `None` if `bytes` is not an extended report with a complete chain.
 #[must_use]
 pub fn extended_report(bytes: &[u8]) -> Option<(&[u8], String)> {
     let (report, table) = bytes.split_at_checked(snp::SIZE)?;
@@ -36,7 +36,7 @@ pub fn extended_report(bytes: &[u8]) -> Option<(&[u8], String)> {
 }
 
 impl Table {
-    /// Reads a table, which may be empty. Certificates of other kinds are ignored.
+    /// Parses a certificate table, which may be empty. Unknown certificate types are ignored.
     pub(crate) fn read(bytes: &[u8]) -> Result<Self> {
         let mut table = Self::default();
         for entry in bytes.chunks_exact(ENTRY_BYTES).take(MAX_ENTRIES) {
@@ -49,7 +49,7 @@ impl Table {
         Ok(table)
     }
 
-    /// Returns the chain in PEM, if it is complete.
+    /// Returns the chain as PEM if all three certificates are present.
     pub(crate) fn chain(&self) -> Option<String> {
         let certificates = [self.chip.as_ref()?, self.intermediate.as_ref()?, self.root.as_ref()?];
         Some(certificates.map(Certificate::to_pem).concat())
@@ -86,7 +86,7 @@ impl Table {
 pub(crate) mod tests {
     use super::*;
 
-    /// A table of certificates under identifiers.
+    /// Encodes a certificate table from (GUID, certificate) pairs.
     pub(crate) fn table(entries: &[(&str, Vec<u8>)]) -> Vec<u8> {
         let mut offset = (entries.len() + 1) * ENTRY_BYTES;
         let mut heads = Vec::new();
@@ -102,7 +102,7 @@ pub(crate) mod tests {
         [heads, bodies].concat()
     }
 
-    /// Returns the table that a host provides for a genuine chain, and the chain.
+    /// Returns the certificate table that a host would provide for a genuine chain, and the chain as PEM.
     pub(crate) fn genuine(name: &str) -> (Vec<u8>, String) {
         let data = std::path::PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/attestation");
         let pem = std::fs::read_to_string(data.join(name).join("chain.pem")).unwrap();

@@ -1,4 +1,4 @@
-//! Tokens of Intel Trust Authority, which appraises the quote of a TDX guest.
+//! Obtains attestation tokens from Intel Trust Authority, which appraises a TDX guest's quote.
 
 use attestation::{ParsedEvidence, VerifierToken, report_data_of};
 use base64::prelude::*;
@@ -13,24 +13,25 @@ use crate::{
     intel::Quotes,
 };
 
-/// Header with the key of the customer.
+/// The header that carries the customer's API key.
 const KEY: &str = "x-api-key";
 
-/// Intel Trust Authority, asked by a guest of Intel TDX.
+/// An evidence source that submits a TDX guest's quote to Intel Trust Authority.
 ///
-/// The addresses and the key are those of Intel's clients. **This source was never run with Intel's service.**
+/// The URLs and the API key are configured in the same way as for Intel's own clients. **This source has not been
+/// tested against Intel's service.**
 #[derive(Debug)]
 pub struct TrustAuthority {
     http: Http,
     quotes: Box<dyn Quotes>,
-    /// Where quotes are appraised.
+    /// Base URL of the API that appraises quotes.
     api: String,
-    /// Where the keys of the tokens are published.
+    /// Base URL of the portal that publishes the token signing keys.
     portal: String,
     key: HeaderValue,
 }
 
-/// A nonce that Intel has signed. Its members are in base64.
+/// A nonce signed by Intel. All fields are base64-encoded.
 #[derive(Debug, Serialize, Deserialize)]
 struct Nonce {
     val: String,
@@ -44,15 +45,17 @@ struct Appraised {
 }
 
 impl TrustAuthority {
-    /// Intel's addresses.
+    /// The default URL of Intel's appraisal API.
     pub const DEFAULT_API: &str = "https://api.trustauthority.intel.com";
-    /// Intel's address for the keys of tokens.
+    /// The default URL at which Intel publishes the token signing keys.
     pub const DEFAULT_PORTAL: &str = "https://portal.trustauthority.intel.com";
 
-    /// Creates a source from the addresses for quotes and for keys, and the key of a customer.
+    /// Creates a source from the appraisal API's URL, the portal URL for token signing keys, and the customer's API
+    /// key.
     ///
     /// # Errors
-    /// [`EvidenceError::Malformed`] for a key that no header can have; [`EvidenceError::Unreachable`] if the HTTP client cannot be created.
+    /// Returns [`EvidenceError::Malformed`] if `key` is not a valid header value, or [`EvidenceError::Unreachable`] if
+    /// the HTTP client cannot be created.
     pub fn at(quotes: Box<dyn Quotes>, api: &str, portal: &str, key: &str) -> Result<Self> {
         let mut key =
             HeaderValue::from_str(key).map_err(|why| EvidenceError::malformed("TRUSTAUTHORITY_API_KEY", why))?;
@@ -66,11 +69,11 @@ impl TrustAuthority {
         })
     }
 
-    /// Creates a source if the environment has a key, `TRUSTAUTHORITY_API_KEY`. The addresses are those in `TRUSTAUTHORITY_API_URL` and
-    /// `TRUSTAUTHORITY_BASE_URL`, or Intel's. `quotes` is called only then.
+    /// Creates a source if `TRUSTAUTHORITY_API_KEY` is set, and otherwise returns `None` without calling `quotes`. The
+    /// URLs come from `TRUSTAUTHORITY_API_URL` and `TRUSTAUTHORITY_BASE_URL`, and default to Intel's public service.
     ///
     /// # Errors
-    /// As [`Self::at`].
+    /// Fails in the same cases as [`Self::at`].
     pub fn of_environment<Q: Quotes + 'static>(quotes: impl FnOnce() -> Result<Q>) -> Result<Option<Self>> {
         let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
         let Some(key) = variable("TRUSTAUTHORITY_API_KEY") else {
@@ -91,7 +94,7 @@ impl TrustAuthority {
                 .decode(text)
                 .map_err(|why| EvidenceError::malformed(&url, why))
         };
-        // The token repeats the data of the guest, and the quote binds their digest.
+        // The quote binds a digest of Intel's nonce and the guest's data. The token then includes the guest's data.
         let bound = [decode(&nonce.val)?, decode(&nonce.iat)?, report_data.to_vec()].concat();
         let digest = Curve::P521.hash(&bound);
         let digest = <[u8; 64]>::try_from(digest)

@@ -1,8 +1,8 @@
-//! Attestation reports from the Linux kernel's configfs-tsm (Linux 6.7 and later,
+//! Obtains attestation reports from the Linux kernel's configfs-tsm interface (Linux 6.7 and later,
 //! `Documentation/ABI/testing/configfs-tsm`).
 //!
-//! **This module needs hardware, and was never run on any.** Tests simulate the kernel by filling the directory of a
-//! request.
+//! **This module requires TEE hardware and has not been tested on it.** Tests simulate the kernel by populating the
+//! request directory.
 
 use std::{
     fs, io,
@@ -17,22 +17,22 @@ use attestation::{Caci, Document, report_data_of, snp};
 
 use crate::{Certificates, EvidenceError, Obtaining, Result, Source, table::Table};
 
-/// The kernel's name of the SEV-SNP provider.
+/// The kernel's name for the SEV-SNP report provider.
 const PROVIDER: &str = "sev_guest";
-/// The highest VMPL of a guest (`TSM_REPORT_PRIVLEVEL_MAX`).
+/// The highest VMPL number that a guest can use (`TSM_REPORT_PRIVLEVEL_MAX`).
 const MAX_LEVEL: u8 = 3;
-/// Maximum size of an attribute that is read, in bytes.
+/// Maximum number of bytes to read from a configfs attribute.
 const MAX_BLOB_BYTES: u64 = 64 << 10;
 
-/// Reports from the kernel of a guest, with the certificate chain of the host if it is valid, or else one from
-/// [`Certificates`].
+/// An evidence source that obtains SEV-SNP reports from the guest kernel. It uses the host's certificate chain if that
+/// is valid, and otherwise fetches a chain through [`Certificates`].
 #[derive(Debug, Clone)]
 pub struct KernelReports {
     directory: PathBuf,
     certificates: Arc<Certificates>,
 }
 
-/// A report and the certificate table of the host.
+/// A raw report and the host's certificate table.
 #[derive(Debug, PartialEq, Eq)]
 struct Blobs {
     report: Vec<u8>,
@@ -43,7 +43,7 @@ impl KernelReports {
     /// The default mount point of configfs-tsm.
     pub const DEFAULT_DIRECTORY: &str = "/sys/kernel/config/tsm/report";
 
-    /// Creates a source from the mount point.
+    /// Creates a source that uses the configfs-tsm `directory`.
     #[must_use]
     pub fn new(directory: impl Into<PathBuf>, certificates: Arc<Certificates>) -> Self {
         Self {
@@ -64,7 +64,7 @@ impl KernelReports {
         let found = self.certificates.chain_for(&blobs.report, given.as_deref(), chip).await;
         let chain = match (found, table) {
             (Ok(chain), _) => chain,
-            // If no other source has a chain, the malformed table of the host is the error to report.
+            // If no other source has a chain either, report the host's malformed table as the error.
             (Err(_), Err(odd)) => return Err(odd),
             (Err(why), Ok(_)) => return Err(why),
         };
@@ -80,12 +80,12 @@ impl KernelReports {
 impl Source for KernelReports {
     fn evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> Obtaining<'a> {
         let report_data = report_data_of(public_key_pem, nonce);
-        // The kernel fills the directory itself.
+        // The real kernel populates the request directory, so the callback does nothing.
         Box::pin(self.obtain(report_data, |_| ()))
     }
 }
 
-/// Returns a report of another provider than SEV-SNP, which has neither levels nor a table.
+/// Obtains a report from a provider other than SEV-SNP. Such providers have no privilege levels or certificate table.
 pub(crate) async fn report(directory: &Path, provider: &'static str, report_data: [u8; 64]) -> Result<Vec<u8>> {
     let directory = directory.to_path_buf();
     let asked = tokio::task::spawn_blocking(move || {
@@ -97,12 +97,13 @@ pub(crate) async fn report(directory: &Path, provider: &'static str, report_data
     asked.await.map_err(|why| EvidenceError::NotFound(why.to_string()))?
 }
 
-/// The directory of a request, which is removed on drop.
+/// The configfs-tsm directory for one report request. It is removed on drop.
 struct Entry {
     path: PathBuf,
 }
 
-/// Creates a request and reads its result. `filled` is called once its directory exists.
+/// Requests an SEV-SNP report and reads the result. `filled` is called once the request directory exists, so that tests
+/// can populate it.
 fn ask(directory: &Path, report_data: &[u8; 64], filled: impl FnOnce(&Path)) -> Result<Blobs> {
     let entry = Entry::create(directory)?;
     filled(&entry.path);
@@ -115,7 +116,8 @@ fn ask(directory: &Path, report_data: &[u8; 64], filled: impl FnOnce(&Path)) -> 
     entry.write("inblob", report_data)?;
     let report = entry.read("outblob")?;
     let table = entry.read("auxblob")?;
-    // Each write increments the generation: another value means that another process wrote to this request.
+    // Each write increments the generation counter, so an unexpected value means that another process wrote to this
+    // request.
     let written = entry.generation()?;
     if written != before + 1 + u64::from(level.is_some()) {
         return Err(entry.odd(format!("the generation counter changed from {before} to {written}")));
@@ -127,7 +129,7 @@ fn ask(directory: &Path, report_data: &[u8; 64], filled: impl FnOnce(&Path)) -> 
 }
 
 impl Entry {
-    /// Creates a request with a unique name.
+    /// Creates a uniquely named request directory.
     fn create(directory: &Path) -> Result<Self> {
         static NUMBER: AtomicU64 = AtomicU64::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
@@ -157,7 +159,7 @@ impl Entry {
     fn write(&self, name: &str, bytes: &[u8]) -> Result<()> {
         let path = self.path.join(name);
         let failed = EvidenceError::file(&path);
-        // Attributes of configfs exist, and must be written with a single write.
+        // configfs attributes already exist, and each must be written in a single `write` call.
         let written = fs::File::options()
             .write(true)
             .open(&path)
@@ -181,8 +183,8 @@ impl Entry {
         })
     }
 
-    /// Returns the lowest VMPL for which reports are available, if it is not the default, 0. Under an SVSM, the guest
-    /// kernel runs at a higher VMPL.
+    /// Returns the lowest VMPL for which reports can be requested, or `None` if that is the default of 0. Under an
+    /// SVSM, the guest kernel runs at a higher VMPL.
     fn lowest_level(&self) -> Result<Option<u8>> {
         let floor = match self.read("privlevel_floor") {
             // The attribute only exists if the provider supports VMPLs.
@@ -211,7 +213,7 @@ impl Entry {
 
 impl Drop for Entry {
     fn drop(&mut self) {
-        // A remaining request only costs the kernel a few bytes.
+        // Ignore errors, because a leftover request costs the kernel only a few bytes.
         let _ = fs::remove_dir(&self.path);
     }
 }
@@ -228,13 +230,13 @@ mod tests {
         fs::read(data.join(name).join("report.bin")).unwrap()
     }
 
-    /// The content that the simulated kernel writes into the directory of a request.
+    /// The contents that a mock kernel writes into a request directory.
     #[derive(Clone)]
     struct Kernel {
         provider: &'static str,
         report: Vec<u8>,
         table: Vec<u8>,
-        /// The generation after the writes.
+        /// The generation counter's value after all writes.
         counts: u64,
         /// The content of `privlevel_floor`, if it exists.
         floor: Option<&'static str>,
@@ -251,7 +253,7 @@ mod tests {
             }
         }
 
-        /// Fills a request, and increments its generation after the write.
+        /// Returns a callback that populates a request directory and increments its generation counter after the write.
         fn fill(self) -> impl FnOnce(&Path) + Send + 'static {
             move |entry| {
                 let put = |name: &str, bytes: &[u8]| fs::write(entry.join(name), bytes).unwrap();
@@ -263,7 +265,7 @@ mod tests {
                     put("privlevel_floor", floor.as_bytes());
                     put("privlevel", b"");
                 }
-                // The reader of the report waits for the writer of the pipe.
+                // Make `outblob` a FIFO, so that reading the report blocks until the mock kernel writes it.
                 let pipe = entry.join("outblob");
                 assert!(
                     std::process::Command::new("mkfifo")
@@ -352,7 +354,7 @@ mod tests {
             "{error}"
         );
         assert!(error.contains("neither a directory nor a server"), "{error}");
-        // The next source has the right ones.
+        // Retry with the correct certificates available from another source.
         let known = serde_json::json!({"vcekCert": genuine("genoa").1, "certificateChain": ""}).to_string();
         let certificates = Certificates::new(None, Vec::new(), Duration::from_secs(1)).unwrap();
         let reports = KernelReports::new(

@@ -10,35 +10,39 @@ use strict_input::json::from_unique_json;
 
 use crate::{EvidenceError, IntelService, Obtaining, ObtainingAny, Result, Source, http::Http};
 
-/// Timeout of the evidence port, which waits up to 50 seconds for slow hardware.
+/// Timeout for the Kata evidence endpoint, which itself waits up to 50 seconds for slow hardware.
 const GUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The agent of a Kata guest on SEV-SNP, whose certificates may be incomplete or missing. The same agent runs on Intel TDX, in
-/// Azure's virtual machines on it, and in AWS Nitro Enclaves, and [`Source::any_evidence`] returns their evidence, too.
+/// A client for the attestation agent in a Kata guest on SEV-SNP. The certificates in its evidence may be incomplete or
+/// missing.
+///
+/// The same agent runs on Intel TDX, in Azure's TDX VMs and in AWS Nitro Enclaves. Use [`Source::any_evidence`] to
+/// obtain evidence on those platforms too.
 #[derive(Debug, Clone)]
 pub struct KataAgent {
     pub(super) http: Http,
     pub(super) url: String,
-    /// Has the collateral of TDX quotes.
+    /// Provides the collateral for TDX quotes.
     intel: Arc<IntelService>,
 }
 
 impl KataAgent {
-    /// The default address of the agent.
+    /// The agent's default URL.
     pub const DEFAULT_URL: &str = "http://127.0.0.1:8006";
 
-    /// Creates a source for the agent at a URL without a path, with a timeout of a minute.
+    /// Creates an evidence source for the agent at `url`, which must not include a path. Requests time out after one
+    /// minute.
     ///
     /// # Errors
-    /// [`EvidenceError::Unreachable`] if the HTTP client cannot be created.
+    /// Returns [`EvidenceError::Unreachable`] if the HTTP client cannot be created.
     pub fn at(url: &str) -> Result<Self> {
         Self::within(url, GUEST_TIMEOUT)
     }
 
-    /// As [`Self::at`], with another timeout.
+    /// Like [`Self::at`], but with a custom timeout.
     ///
     /// # Errors
-    /// As [`Self::at`].
+    /// Fails in the same cases as [`Self::at`].
     pub fn within(url: &str, limit: Duration) -> Result<Self> {
         Ok(Self {
             http: Http::beside(limit)?,
@@ -47,7 +51,7 @@ impl KataAgent {
         })
     }
 
-    /// Uses another service for the collateral of TDX quotes than that of [`IntelService::of_environment`].
+    /// Fetches TDX quote collateral from `service` instead of [`IntelService::of_environment`].
     #[must_use]
     pub fn with_intel(self, service: IntelService) -> Self {
         let intel = Arc::new(service);
@@ -65,15 +69,18 @@ impl KataAgent {
             .map_err(|why| EvidenceError::malformed(&self.url, format!("invalid SEV-SNP evidence: {why}")))
     }
 
-    /// Converts evidence of SEV-SNP.
+    /// Converts the agent's SEV-SNP response into an evidence document.
     fn document(&self, answer: &Value) -> Result<Document> {
         let odd = |why: String| EvidenceError::malformed(&self.url, format!("invalid SEV-SNP evidence: {why}"));
         let evidence = attestation::from_guest_components(answer.clone()).map_err(|why| odd(why.found))?;
         Ok(Document::Caci(evidence))
     }
 
-    /// Explains status 404, by which the port answers if the guest was started without this feature. Earlier releases accept text only,
-    /// and so no digest of a key: they answer 405, or take the 86 characters of base64 for the 64 bytes, and answer 500.
+    /// Replaces known error responses from the evidence endpoint with advice on how to fix them.
+    ///
+    /// A 404 means that the guest was started without the evidence API. Older guest versions accept only text as
+    /// runtime data, so they cannot bind a key digest. They either respond with 405, or treat the 86 base64 characters
+    /// as the 64-byte data and respond with 500.
     fn explain(&self, why: EvidenceError) -> EvidenceError {
         match why {
             EvidenceError::Refused { status: 404, said, .. } => {

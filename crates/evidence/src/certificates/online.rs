@@ -1,4 +1,4 @@
-//! Services that provide certificate chains, and repeated requests to them.
+//! Online services that provide certificate chains, and the retry logic for requests to them.
 
 use std::time::Duration;
 
@@ -10,29 +10,28 @@ use strict_input::json::from_unique_json;
 use super::{Wanted, chain_url, chip_url, joined};
 use crate::{EvidenceError, Result, http::Http};
 
-/// A service for certificate chains. Its responses are verified against the report.
+/// An online service that provides certificate chains. Its responses are verified against the report.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Online {
-    /// AMD's Key Distribution Service, at a URL without a path. It has the certificates of all chips, with a strict
-    /// rate limit.
+    /// AMD's Key Distribution Service, given as a URL without a path. It serves certificates for all chips, but is
+    /// strictly rate-limited.
     Amd(String),
-    /// Azure's cache of AMD's certificates, at a URL without a path. It has those of the chips of Azure.
+    /// Azure's cache of AMD certificates, given as a URL without a path. It serves certificates for the chips in Azure.
     Azure(String),
-    /// Azure's Trusted Hardware Identity Management, at a URL without a path. It has the certificates of the requesting
-    /// machine.
+    /// Azure's Trusted Hardware Identity Management (THIM) service, given as a URL without a path. It serves the
+    /// requesting machine's certificates.
     Thim(String),
 }
 
-/// A service with its number of retries.
+/// A certificate service and its retry limit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Server {
-    /// The service.
+    /// The service to query.
     pub online: Online,
-    /// Retries after a missing response or a temporary error status.
+    /// Maximum number of retries after no response or a temporary error status.
     pub retries: u32,
 }
 
-/// The response of Azure's THIM service.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Thim {
@@ -41,15 +40,15 @@ struct Thim {
 }
 
 impl Online {
-    /// The public address of AMD's service.
+    /// The public URL of AMD's Key Distribution Service.
     pub const AMD: &str = "https://kdsintf.amd.com";
-    /// The public address of Azure's cache.
+    /// The public URL of Azure's certificate cache.
     pub const AZURE: &str = "https://global.acccache.azure.net";
-    /// The address of Azure's THIM service inside a virtual machine. In pods of virtual nodes it is another one.
+    /// The URL of Azure's THIM service from inside a VM. Pods on virtual nodes use a different URL.
     pub const THIM: &str = "http://169.254.169.254";
 
-    /// Returns the service of a type in CCF's configuration: `AMD`, `Azure` or `THIM`; `None` for other types.
-    /// `address` is `HOST:PORT`, optionally with a scheme; the default is the public address.
+    /// Returns the service for a type name from CCF's configuration (`AMD`, `Azure` or `THIM`), or `None` for any other
+    /// name. `address` is `HOST:PORT` with an optional scheme, and defaults to the service's standard URL.
     #[must_use]
     pub fn of_type(name: &str, address: Option<&str>) -> Option<Self> {
         let (make, known): (fn(String) -> Self, _) = match name {
@@ -68,7 +67,6 @@ impl Online {
 }
 
 impl Server {
-    /// The address.
     pub(super) fn url(&self) -> &str {
         let (Online::Amd(url) | Online::Azure(url) | Online::Thim(url)) = &self.online;
         url
@@ -90,24 +88,24 @@ impl Server {
     }
 }
 
-/// A search for a chain.
+/// The parameters for fetching one certificate chain from a server.
 pub(super) struct Asking<'a> {
     pub(super) http: &'a Http,
     pub(super) wanted: &'a Wanted,
-    /// The certificate of the signing key, if it is known.
+    /// The certificate for the report's signing key, if known.
     pub(super) chip: Option<&'a Certificate>,
-    /// Completes the certificate of a chip without a request, if its CA certificates are known.
+    /// Builds a chain from a chip's certificate without another request, if its CA certificates are already known.
     pub(super) complete: &'a (dyn Fn(&Certificate) -> Option<String> + Sync),
-    /// Whether no other server can be asked.
+    /// Whether this is the last server to try.
     pub(super) is_last: bool,
 }
 
-/// Repeats failed requests after a pause. The number of retries is shared by all requests.
+/// An HTTP client that retries failed requests after a delay. All of its requests share one retry budget.
 struct Retrying<'a> {
     http: &'a Http,
     retries: u32,
     is_last: bool,
-    /// Number of answers without content.
+    /// Number of failed attempts so far, used for exponential backoff.
     refusals: u32,
 }
 
@@ -118,7 +116,8 @@ impl Retrying<'_> {
                 Ok(answer) => return Ok(answer),
                 Err(why) => why,
             };
-            // A server that another one can stand in for is not waited for.
+            // Use exponential backoff only for the last server. For the others, it is quicker to move on to the next
+            // server.
             let pause: Duration = match why.pause(if self.is_last { self.refusals } else { 0 }) {
                 Some(pause) if self.retries > 0 => pause,
                 _ => return Err(why),
@@ -157,7 +156,7 @@ async fn of_amd(base: &str, retrying: &mut Retrying<'_>, asking: &Asking<'_>) ->
     Ok(joined(&chip, &authorities))
 }
 
-/// The response is the chain in PEM.
+/// Fetches a chain from Azure's certificate cache, which responds with the chain as PEM.
 async fn of_azure(base: &str, retrying: &mut Retrying<'_>, wanted: &Wanted) -> Result<String> {
     let (chip, tcb) = wanted.in_azure();
     let url = format!("{base}/SevSnpVM/certificates/{chip}/{tcb}?api-version=2020-10-15-preview");
@@ -172,7 +171,8 @@ async fn of_thim(base: &str, retrying: &mut Retrying<'_>, wanted: &Wanted) -> Re
     chain_in(&url, &answer)
 }
 
-/// Reads the chain from a response of Azure's THIM service, wherever it was obtained.
+/// Extracts the chain from a response in the format of Azure's THIM service. `place` identifies the response's origin
+/// in error messages.
 pub(super) fn chain_in(place: &str, answer: &[u8]) -> Result<String> {
     let thim = from_unique_json(answer).and_then(Thim::deserialize);
     let thim = thim.map_err(|why| EvidenceError::malformed(place, why))?;

@@ -11,7 +11,7 @@ use crate::{
 
 const LIMIT: Duration = Duration::from_secs(2);
 
-/// The response of a container's agent.
+/// Returns a recorded response from the container attestation agent.
 fn container() -> Value {
     let mut canned: Value = serde_json::from_slice(&genuine("caci/encryption/attestation.json")).unwrap();
     let part = canned["report"]["snpCACI"].take();
@@ -74,7 +74,7 @@ async fn a_machine_s_agent_receives_the_digest_of_the_key() {
     };
     assert_eq!(request.line, "POST /snp/attest");
     let body: Value = serde_json::from_slice(&request.body).unwrap();
-    // Nonce and report data have the form of the genuine quote.
+    // The request's nonce and report data have the same format as in the genuine quote.
     assert_eq!(body["nonce"], machine()["nonce"]);
     assert_eq!(body.as_object().unwrap().len(), 2);
     let decoded = base64(&body["reportData"]);
@@ -199,7 +199,7 @@ async fn the_first_reachable_agent_is_used() {
     );
 }
 
-/// The host provides certificates from before a firmware update.
+/// Simulates a host that still provides certificates from before a firmware update.
 #[tokio::test]
 async fn outdated_certificates_are_replaced() {
     let genuine = [container(), machine()];

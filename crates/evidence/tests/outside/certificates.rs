@@ -11,7 +11,7 @@ use crate::{
 const LIMIT: Duration = Duration::from_secs(2);
 const GENOA_CHIP: &str = "b1e24a27bbc3a4d58090d8b89851dce3b8031544be249b9ac17132bb222b027622347ee4d0fe4f689efdfc47a68cefc686cbb448d01436506ee1e28010cab7c0";
 
-/// The certificates of a genuine chain: that of the chip, and the CA certificates in PEM.
+/// Returns a genuine chain's chip certificate, its PEM CA certificates, and the whole chain as PEM.
 fn parts(name: &str) -> (crypto::Certificate, String, String) {
     let chain = String::from_utf8(genuine(&format!("{name}/chain.pem"))).unwrap();
     let certificates = crypto::certificates_from_pem(&chain).unwrap();
@@ -24,8 +24,8 @@ fn report(name: &str) -> Vec<u8> {
     genuine(&format!("{name}/report.bin"))
 }
 
-/// Answers for these samples like AMD's Key Distribution Service: the certificate of a chip is DER, and those above it are PEM
-/// (`group/rats/referencevalues/amd-key-distribution-service.md` in ietf/wiki.ietf.org).
+/// Starts a mock of AMD's Key Distribution Service for the sample reports. It serves the chip certificate as DER and
+/// the CA certificates as PEM (`group/rats/referencevalues/amd-key-distribution-service.md` in ietf/wiki.ietf.org).
 fn amd() -> Server {
     let (chip, authorities, _) = parts("genoa");
     let (_, lent, _) = parts("vlek");
@@ -43,7 +43,7 @@ fn asking(online: Online) -> Certificates {
     patient(&[(online, 0)])
 }
 
-/// Servers with the number of their retries.
+/// Creates a `Certificates` that queries `servers`, each given with its retry limit.
 fn patient(servers: &[(Online, u32)]) -> Certificates {
     let servers = servers.iter().map(|(online, retries)| Source {
         online: online.clone(),
@@ -52,7 +52,7 @@ fn patient(servers: &[(Online, u32)]) -> Certificates {
     Certificates::new(None, servers.collect(), LIMIT).unwrap()
 }
 
-/// A server with a sequence of responses, of which the last is repeated.
+/// Starts a server that sends `replies` in order and then repeats the last reply.
 fn in_turn(replies: Vec<Reply>) -> Server {
     let count = std::sync::atomic::AtomicUsize::new(0);
     Server::start(move |_| {
@@ -83,14 +83,16 @@ async fn the_certificate_of_a_vlek_comes_from_the_host() {
         certificates.chain_of(&report("vlek"), Some(&chip)).await.unwrap(),
         whole
     );
-    // The certificate of a VCEK is not taken from the host.
+    // For a VCEK, the certificate supplied by the host is ignored.
     let (stranger, _, _) = parts("milan-v2");
     assert!(certificates.chain_of(&report("genoa"), Some(&stranger)).await.is_ok());
 }
 
-/// Answers like Azure's THIM service in a virtual machine. It is a part of the metadata service, which wants the header `Metadata: true`,
-/// refuses forwarded requests (`instance-metadata-service.md` in MicrosoftDocs/azure-compute-docs, security), and names no other
-/// members than these for certain (`trusted-hardware-identity-management.md` in MicrosoftDocs/azure-docs, definitions).
+/// Starts a mock of Azure's THIM service as seen from a VM.
+///
+/// THIM is part of the metadata service, which requires the `Metadata: true` header and rejects forwarded requests
+/// (`instance-metadata-service.md` in MicrosoftDocs/azure-compute-docs, "Security"). The response contains only the
+/// documented fields (`trusted-hardware-identity-management.md` in MicrosoftDocs/azure-docs, "Definitions").
 fn thim(chip: &crypto::Certificate, authorities: &str) -> Server {
     let answer = json!({"vcekCert": chip.to_pem(), "tcbm": "541700000000000a", "certificateChain": authorities});
     Server::start(move |request| {
@@ -117,7 +119,7 @@ async fn thim_has_the_chain_of_this_machine() {
     assert_eq!(request.line, format!("GET /metadata/THIM/amd/certification?{asked}"));
 }
 
-/// CCF's default type: the response is the chain itself.
+/// Azure's cache is CCF's default server type. It responds with the chain itself.
 #[tokio::test]
 async fn azure_s_cache_has_the_chains_of_its_chips() {
     let (_, _, whole) = parts("genoa");
@@ -183,7 +185,7 @@ async fn requests_are_retried_after_the_requested_pause_up_to_the_configured_num
         assert_eq!(found.is_ok(), is_enough, "{found:?}");
         assert_eq!(server.requests().len(), retries as usize + 1);
     }
-    // The next server is used instead of a pause of an hour.
+    // If a server asks for a one-hour delay, the next server is used instead.
     let rationed = in_turn(vec![later("retry-after: 3600")]);
     let known = amd();
     let servers = [
@@ -219,7 +221,7 @@ async fn chains_that_do_not_verify_the_report_are_neither_returned_nor_cached() 
     assert_eq!(server.requests().len(), 2);
 }
 
-/// A directory with the paths of AMD's service.
+/// Populates `directory` with certificates, using the path layout of AMD's Key Distribution Service.
 fn filled(directory: &Path) {
     let (chip, authorities, _) = parts("genoa");
     let place = directory.join("vcek/v1/Genoa");
@@ -307,13 +309,13 @@ async fn a_found_chain_is_kept_for_the_next_process() {
     );
     assert_eq!(fs::read_to_string(folder.join("cert_chain")).unwrap(), authorities);
     assert_eq!(fs::read_dir(folder).unwrap().count(), 2, "nothing else is left");
-    // Without a place to write to, the chain is found all the same.
+    // The chain is still returned if the directory is not writable.
     fs::remove_dir_all(&place).unwrap();
     fs::write(&place, "a file").unwrap();
     assert_eq!(start().chain_of(&report("genoa"), None).await.unwrap(), whole);
 }
 
-/// After an update of the firmware, the host has the right CA certificates and the wrong one of the chip.
+/// After a firmware update, the host's CA certificates are still correct but its chip certificate is outdated.
 #[tokio::test]
 async fn ca_certificates_of_a_processor_family_are_fetched_once() {
     let (_, authorities, whole) = parts("genoa");

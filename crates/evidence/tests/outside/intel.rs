@@ -1,5 +1,5 @@
-//! Guests of Intel TDX and enclaves of AWS Nitro behind the agent of Confidential Containers, and Intel's service for collateral,
-//! simulated with machines that have a root of their own.
+//! Tests Intel TDX guests and AWS Nitro Enclaves behind the Confidential Containers agent, and Intel's collateral
+//! service. The machines are simulated and have their own root certificates.
 
 use attestation::{
     ParsedEvidence, Trail, Verifier, report_data_of,
@@ -20,10 +20,13 @@ fn accept(root: &crypto::Certificate) {
     simulated::accept_root(&hex::encode(crypto::sha256(root.der())));
 }
 
-/// Answers like Intel's service (*Intel SGX and Intel TDX Services API*, version 4): at first with status 429, and later with the signed
-/// text as it is, and the certificates of the signer in a header, URL-encoded. A revocation list is DER on request, and PEM otherwise.
-/// That of the root is only at Intel's caching service, in hexadecimal digits (`rootcacrlService.js` in
-/// intel/confidential-computing.tee.dcap.pccs).
+/// Starts a mock of Intel's collateral service (*Intel SGX and Intel TDX Services API*, version 4).
+///
+/// - The first request receives status 429.
+/// - Later responses contain the signed document verbatim, with the signer's certificates URL-encoded in a header.
+/// - A revocation list is DER if requested, and PEM otherwise.
+/// - The root CA's revocation list is only available from Intel's caching service, in hexadecimal
+///   (`rootcacrlService.js` in intel/confidential-computing.tee.dcap.pccs).
 fn intel(collateral: &Value) -> Server {
     let text = |name: &str| collateral[name].as_str().unwrap().to_owned();
     let signed = |member: &str, name: &str| {

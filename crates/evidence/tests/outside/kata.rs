@@ -1,4 +1,5 @@
-//! The evidence endpoint of Kata guests, simulated with genuine reports in the JSON of the guest components.
+//! Tests the Kata guest evidence endpoint, using a mock that serves genuine reports in the guest components' JSON
+//! format.
 
 use attestation::{Document, Trail, Verifier, report_data_of};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
@@ -10,7 +11,8 @@ use crate::{
     server::{Reply, Server},
 };
 
-/// A report field by field, from its version 3 on, of a processor without an FMC.
+/// Converts a raw report to the guest components' JSON format. Supports report version 3 and later, for CPUs without an
+/// FMC.
 fn fields(report: &[u8]) -> Value {
     let at = |from: usize, length: usize| &report[from..from + length];
     let number = |from: usize| u32::from_le_bytes(at(from, 4).try_into().unwrap());
@@ -38,7 +40,7 @@ fn answer(name: &str, kinds: [&str; 3]) -> Value {
     let chain = String::from_utf8(genuine(&format!("{name}/chain.pem"))).unwrap();
     let chain = crypto::certificates_from_pem(&chain).unwrap();
     let entry = |(kind, one): (&str, &crypto::Certificate)| json!({"cert_type": kind, "data": one.der()});
-    // The host has another order, and other certificates in between.
+    // Hosts can list the certificates in a different order, with unrelated certificates in between.
     let mut entries: Vec<Value> = kinds.into_iter().zip(&chain).map(entry).rev().collect();
     entries.insert(
         1,
@@ -125,7 +127,8 @@ async fn a_guest_without_the_feature_is_explained_with_the_remedy() {
     }
 }
 
-/// guest-components, `api-server-rest/src/aa.rs` and `attestation-agent/attester/src` of earlier releases.
+/// The responses match `api-server-rest/src/aa.rs` and `attestation-agent/attester/src` in older versions of
+/// guest-components.
 #[tokio::test]
 async fn a_guest_that_takes_only_text_is_explained_with_the_remedy() {
     for (status, said) in [

@@ -1,4 +1,4 @@
-//! Sources of evidence and certificates, against a simulated server on the loopback address.
+//! Tests evidence and certificate sources against a mock server on the loopback address.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,5 +1,5 @@
-//! An HTTP server on this machine. The services that it can be are beside their tests, where each comment names the document of a
-//! behaviour.
+//! A local mock HTTP server. Each mock service is defined next to its tests, with a comment that cites the
+//! documentation for its behaviour.
 
 use std::{
     io::{BufRead, BufReader, Read, Write},
@@ -11,17 +11,17 @@ use std::{
     time::Duration,
 };
 
-/// A received request.
+/// A request received by the mock server.
 #[derive(Debug, Clone)]
 pub(crate) struct Request {
-    /// Method and path with its query.
+    /// The method and the path, including the query string.
     pub(crate) line: String,
     pub(crate) headers: Vec<String>,
     pub(crate) body: Vec<u8>,
 }
 
 impl Request {
-    /// Returns the value of a header; empty without it. `name` is in lower case.
+    /// Returns a header's value, or an empty string if it is missing. `name` is in lower case.
     pub(crate) fn header(&self, name: &str) -> &str {
         let lines = self.headers.iter().filter_map(|line| line.split_once(':'));
         let values = lines.filter(|(known, _)| known.eq_ignore_ascii_case(name));
@@ -29,20 +29,20 @@ impl Request {
     }
 }
 
-/// A response.
+/// A response for the mock server to send.
 #[derive(Debug, Clone)]
 pub(crate) enum Reply {
     Ok(Vec<u8>),
     Status(u16),
-    /// A status with a header and a text.
+    /// A response with the given status, header line and body.
     Said(u16, &'static str, &'static str),
-    /// Headers, each with its line end, and a body.
+    /// A response with the given headers, each ending in a line break, and body.
     Headed(String, Vec<u8>),
-    /// A redirect to an address.
+    /// A redirect to the given URL.
     Elsewhere(String),
-    /// Response headers without a body.
+    /// Sends the response headers but never the body.
     Never,
-    /// An endless body.
+    /// Sends a body that never ends.
     Endless,
 }
 
@@ -74,7 +74,8 @@ impl Server {
     }
 }
 
-/// Refuses the first request as a service that limits its clients does, and leaves the others to `answer`.
+/// Wraps a handler so that the first request receives a 429 response, as from a rate-limited service. Later requests go
+/// to `answer`.
 pub(crate) fn busy_at_first(
     answer: impl Fn(&Request) -> Reply + Send + Sync + 'static,
 ) -> impl Fn(&Request) -> Reply + Send + Sync + 'static {

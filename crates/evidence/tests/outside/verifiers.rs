@@ -1,5 +1,5 @@
-//! Tokens of verifiers, and the reference values of NVIDIA: the launcher of Google Confidential Space, Intel Trust Authority, and NVIDIA's
-//! service are simulated.
+//! Tests verifier tokens and NVIDIA reference values against mocks of the Google Confidential Space launcher, Intel
+//! Trust Authority and NVIDIA's service.
 
 use std::{
     io::{Read as _, Write as _},
@@ -22,7 +22,7 @@ const NOW: i64 = 1_800_000_000;
 
 const NONCE: [u8; 32] = [5; 32];
 
-/// Answers one request on a socket with the token that `make` creates from its body.
+/// Starts a mock launcher that responds to one request on `socket` with the token that `make` builds from the request.
 fn launcher(socket: &std::path::Path, make: impl FnOnce(&str, Value) -> String + Send + 'static) {
     let listener = UnixListener::bind(socket).unwrap();
     std::thread::spawn(move || {
@@ -71,7 +71,7 @@ async fn the_launcher_of_confidential_space_binds_key_and_nonce() {
     assert_eq!(proven.bound.check_key_and_nonce(b"key", Some(&NONCE)), Ok(()));
 }
 
-/// The quotes of a simulated machine.
+/// Provides quotes from a simulated TDX machine.
 struct Simulated(TdxMachine);
 
 impl std::fmt::Debug for Simulated {
@@ -92,8 +92,9 @@ async fn intel_trust_authority_appraises_a_quote_over_its_nonce_and_the_key() {
     let keys = signer.keys().to_string().into_bytes();
     let portal = Server::start(move |_| Reply::Ok(keys.clone()));
     let answered = json!({"val": STANDARD.encode([1; 32]), "iat": STANDARD.encode("now"), "signature": "AA=="});
-    // As Intel's client expects it (`go-connector` in intel/trustauthority-client-for-go): each request has the key, the accepted type
-    // and that of its body, the nonce comes back unchanged, and a busy service is asked again.
+    // The mock expects the behaviour of Intel's client (`go-connector` in intel/trustauthority-client-for-go). Each
+    // request carries the API key, `Accept` and the body's content type, the nonce is sent back unchanged, and
+    // rate-limited requests are retried.
     let api = Server::start(busy_at_first(move |request| match request.line.as_str() {
         _ if request.header("x-api-key") != "the key" => Reply::Status(401),
         _ if request.header("accept") != "application/json" => Reply::Status(406),
