@@ -1,8 +1,8 @@
-//! Bodies of requests and responses as types.
+//! Typed request and response bodies.
 //!
-//! The row of a route takes these types from the signature of its handler, and the OpenAPI description is generated from
-//! them. So it cannot differ from the JSON that is parsed and sent. A member that may be absent is an `Option`; the comments of
-//! types and members are their descriptions.
+//! Each route table entry takes its body types from the handler's signature. The OpenAPI description is generated from
+//! the same types, so it always matches the JSON that is parsed and sent. Optional fields use `Option`, and the doc
+//! comments on types and fields become their OpenAPI descriptions.
 
 use std::{borrow::Cow, fmt, marker::PhantomData, ops::Deref};
 
@@ -12,18 +12,19 @@ use serde_json::{Map, Value, value::RawValue};
 
 use crate::{ApiError, Input, Output, Result, is_truthy, to_js_text};
 
-/// A request with a JSON body of the type `B`.
+/// A request with a JSON body of type `B`.
 pub struct Request<'a, B> {
     input: &'a Input,
     body: PhantomData<fn() -> B>,
 }
 
 impl<B: DeserializeOwned> Request<'_, B> {
-    /// Parses the body. Handlers do so once the caller may send one. As in the reference, which is written in JavaScript, JSON
-    /// other than an object has no members.
+    /// Parses the body. Handlers call this after authorising the caller. A JSON value other than an object is treated
+    /// as an object without fields, matching the JavaScript implementation in Azure CGS.
     ///
     /// # Errors
-    /// 400 `InvalidInput` as [`Input::json`]; for `null`; for a member of another type, which the text names.
+    /// Returns 400 `InvalidInput` if [`Input::json`] fails, the body is `null`, or a field has the wrong type. In the
+    /// last case, the message identifies the field.
     pub fn read(&self) -> Result<B> {
         B::deserialize(self.object()?).map_err(|why| self.explain(&why))
     }
@@ -36,7 +37,8 @@ impl<B: DeserializeOwned> Request<'_, B> {
         Ok(if body.is_object() { body } else { Map::new().into() })
     }
 
-    /// Returns the error for a body that is no `B`. Parses the body again, since only errors name the path of a member.
+    /// Builds the error for a body that does not deserialise as `B`. The body is parsed again with path tracking,
+    /// because only errors need the field's path.
     fn explain(&self, why: &serde_json::Error) -> ApiError {
         match self.object().map(serde_path_to_error::deserialize::<_, B>) {
             Ok(Err(why)) => invalid(format!("{}: {}.", why.path(), why.inner())),
@@ -79,30 +81,30 @@ impl<'a, B> From<&'a Input> for Request<'a, B> {
     }
 }
 
-/// A member of a request body as it was sent, described as a `T`. The handler checks it, where the order and the texts of errors
-/// are those of the reference. An absent member is null.
+/// An unvalidated request field, documented as a `T` in OpenAPI. The handler validates the field itself, so that the
+/// order and wording of errors match Azure CGS. A missing field is treated as null.
 pub struct Sent<T = Value> {
     value: Value,
     described_as: PhantomData<fn() -> T>,
 }
 
 impl<T> Sent<T> {
-    /// Returns the value unless it is falsy in JavaScript, as absent members are.
+    /// Returns the value, or `None` if the field is missing or would be falsy in JavaScript.
     #[must_use]
     pub fn truthy(&self) -> Option<&Value> {
         Some(&self.value).filter(|value| is_truthy(value))
     }
 
-    /// Returns the value.
     #[must_use]
     pub fn into_value(self) -> Value {
         self.value
     }
 
-    /// Deserializes an optional member that can also be null: `#[serde(default, deserialize_with = "Sent::or_null")]`.
+    /// Deserialises an optional field while distinguishing null from missing. Use it as `#[serde(default,
+    /// deserialize_with = "Sent::or_null")]`.
     ///
     /// # Errors
-    /// That of the deserializer.
+    /// Propagates the deserialiser's error.
     pub fn or_null<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Self>, D::Error> {
         Self::deserialize(deserializer).map(Some)
     }
@@ -124,8 +126,8 @@ impl<'de, T> Deserialize<'de> for Sent<T> {
     }
 }
 
-/// JSON that is copied into a response as it was stored, described as a `T`. Values of any form have to be of this type, since
-/// [`to_js_text`] orders their members.
+/// Stored JSON that is copied verbatim into a response, documented as a `T` in OpenAPI. Free-form values must use this
+/// type, because [`to_js_text`] has to put their fields in JavaScript order.
 pub struct Stored<T = Value> {
     json: Box<RawValue>,
     described_as: PhantomData<fn() -> T>,
@@ -140,7 +142,7 @@ impl<T> From<Box<RawValue>> for Stored<T> {
 
 impl<T> From<&Value> for Stored<T> {
     fn from(value: &Value) -> Self {
-        // The text is JSON, so this cannot fail.
+        // `to_js_text` produces valid JSON, so this cannot fail.
         RawValue::from_string(to_js_text(value)).unwrap_or_default().into()
     }
 }
@@ -163,7 +165,7 @@ impl<T> Serialize for Stored<T> {
     }
 }
 
-/// A member that can be null, as opposed to one that may be absent.
+/// A field that is always present but can be null.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(transparent)]
 pub struct Nullable<T>(pub Option<T>);
@@ -212,7 +214,6 @@ macro_rules! described_as_its_parameter {
 
 described_as_its_parameter!(Sent Stored);
 
-// Responses.
 
 /// All entries, without pagination.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -222,13 +223,13 @@ pub struct List<T> {
     pub value: Vec<T>,
 }
 
-/// The body of an [`Output`] that no type describes.
+/// Marks an [`Output`] whose body has no schema.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Untyped {}
 
-/// Type parameter of an [`Output`].
+/// Provides the OpenAPI schema for the body type of an [`Output`].
 pub trait Described: 'static {
-    /// Returns the schema of the body; `None` if the type does not describe it.
+    /// Returns the body's schema, or `None` for an untyped body.
     fn schema(generator: &mut SchemaGenerator) -> Option<Schema>;
 }
 
@@ -245,18 +246,18 @@ impl<T: JsonSchema + 'static> Described for T {
 }
 
 impl<T: Serialize> Output<T> {
-    /// 200 with JSON, whose members have the order of the type's fields.
+    /// Creates a 200 JSON response with the fields in declaration order.
     ///
     /// # Errors
-    /// 500 for a map whose keys are no strings.
+    /// Returns 500 if the value contains a map with non-string keys.
     pub fn of(value: &T) -> Result<Self> {
         Self::of_length(value, 0)
     }
 
-    /// As [`Self::of`], for JSON of about `length` bytes. This spares copies of long responses while they grow.
+    /// Like [`Self::of`], but preallocates `length` bytes to avoid reallocations while serialising a large response.
     ///
     /// # Errors
-    /// As [`Self::of`].
+    /// Fails in the same cases as [`Self::of`].
     pub fn of_length(value: &T, length: usize) -> Result<Self> {
         crate::json::typed_to_js_text_of(value, length).map(Self::with_json)
     }

@@ -8,31 +8,32 @@ use serde_json::{
 
 use crate::{ApiError, Result};
 
-/// Largest integer up to which JavaScript represents all integers exactly: 2^53.
+/// 2^53, the limit up to which JavaScript represents every integer exactly.
 const MAX_EXACT: u64 = 1 << 53;
-/// Largest name of a field that JavaScript treats as an index: 2^32 - 2.
+/// 2^32 - 2, the largest property name that JavaScript treats as an array index.
 const MAX_INDEX: u32 = u32::MAX - 1;
 
-/// Formats JSON like `JSON.stringify` in JavaScript, so that a value has the same text whether or not it passed through a
-/// script: compact, numbers as doubles, fields that are named like an index first.
+/// Serialises JSON like JavaScript's `JSON.stringify`, so that the output is the same whether or not the value passed
+/// through a script. The output is compact, numbers are formatted as doubles, and keys that are array indices come
+/// first.
 #[must_use]
 pub fn to_js_text(value: &Value) -> String {
-    // This cannot fail: the writer is in memory, all names are strings, and the output is UTF-8.
+    // Serialisation cannot fail: the writer is in memory, all keys are strings, and the output is UTF-8.
     let mut text = write(in_order(value).as_ref(), length(value)).unwrap_or_else(|_| value.to_string());
-    // The text may be stored for long.
+    // Release spare capacity, because the string may be stored for a long time.
     text.shrink_to_fit();
     text
 }
 
-/// As [`to_js_text`], for a type whose fields have their final order.
+/// Like [`to_js_text`], but for a type whose fields are already in their final order.
 ///
 /// # Errors
-/// 500 for a map whose keys are no strings.
+/// Returns 500 if the value contains a map with non-string keys.
 pub fn typed_to_js_text<T: Serialize>(value: &T) -> Result<String> {
     typed_to_js_text_of(value, 0)
 }
 
-/// As [`typed_to_js_text`], for a text of about `length` bytes.
+/// Like [`typed_to_js_text`], but preallocates `length` bytes for the output.
 pub(crate) fn typed_to_js_text_of<T: Serialize>(value: &T, length: usize) -> Result<String> {
     write(value, length).map_err(|why| ApiError::internal(format!("failed to serialise the response: {why}")))
 }
@@ -43,7 +44,7 @@ fn write<T: Serialize>(value: &T, capacity: usize) -> serde_json::Result<String>
     String::from_utf8(text).map_err(serde_json::Error::custom)
 }
 
-/// Estimates the length of the text of a value. Exact for strings without escapes.
+/// Estimates the serialised length of a value. The estimate is exact for strings that need no escaping.
 fn length(value: &Value) -> usize {
     match value {
         Value::Null | Value::Bool(_) | Value::Number(_) => 5,
@@ -83,7 +84,8 @@ impl Formatter for JavaScript {
     }
 }
 
-/// Formats a number like `Number.prototype.toString` (ECMA-262, Number::toString): the fewest digits that identify it.
+/// Formats a number like `Number.prototype.toString` (ECMA-262, Number::toString), using the fewest digits that
+/// round-trip.
 fn number(value: f64) -> String {
     let shortest = format!("{:e}", value.abs());
     let (mantissa, exponent) = shortest.split_once('e').unwrap_or((&shortest, "0"));
@@ -106,7 +108,7 @@ fn number(value: f64) -> String {
     if value < 0.0 { format!("-{text}") } else { text }
 }
 
-/// Returns the value with the fields of its objects in the order of JavaScript.
+/// Returns the value with all object keys in JavaScript's property order.
 fn in_order(value: &Value) -> Cow<'_, Value> {
     if has_index(value) {
         Cow::Owned(reordered(value))

@@ -1,8 +1,8 @@
-//! Types that the dispatcher and the request handlers share: callers, requests, responses, errors.
+//! Types shared by the dispatcher and the request handlers: callers, requests, responses and errors.
 //!
-//! A handler is a plain function `fn(&mut Tx, &Caller, &Input) -> Result<Output>`. It depends on no other part of
-//! HTTP, so it can be run, repeated and tested without a server. If the type of its body is known, a handler takes a
-//! [`Request`] instead, and returns an [`Output`] of that of the response.
+//! A handler is a plain function `fn(&mut Tx, &Caller, &Input) -> Result<Output>`. It has no other dependency on HTTP,
+//! so it can be run, retried and tested without a server. A handler with typed bodies takes a [`Request`] instead of an
+//! `Input`, and returns an [`Output`] parameterised by the response type.
 
 mod bodies;
 mod json;
@@ -21,12 +21,12 @@ pub use bodies::{Described, List, Nullable, Request, Sent, Stored, Untyped};
 pub use json::{to_js_text, typed_to_js_text};
 pub use protocol::is_truthy;
 
-/// Authentication policy that a caller satisfied, with the names of CCF.
+/// The authentication policy that a caller satisfied. Policy names follow CCF.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CallerPolicy {
-    /// A TLS client certificate of a member (`member_cert`), in any status.
+    /// A member's TLS client certificate (`member_cert`), regardless of the member's status.
     MemberCert,
-    /// A TLS client certificate of a user (`user_cert`).
+    /// A user's TLS client certificate (`user_cert`).
     UserCert,
     /// A bearer token (`jwt`).
     Jwt,
@@ -36,49 +36,50 @@ pub enum CallerPolicy {
     NoAuth,
 }
 
-/// A bearer token with verified signature, validity period and issuer.
+/// A bearer token whose signature, validity period and issuer have been verified.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Token {
-    /// Issuer that the signing key is registered for. The claim `iss` can differ.
+    /// The issuer under which the signing key is registered. This can differ from the `iss` claim.
     pub key_issuer: String,
-    /// Whether both the key and the claim `iss` belong to Microsoft Entra, which authenticates Microsoft accounts.
+    /// Whether both the signing key and the `iss` claim belong to Microsoft Entra, the identity provider for Microsoft
+    /// accounts.
     pub of_entra: bool,
-    /// The header.
     pub header: Map<String, Value>,
-    /// The claims.
+    /// The token's claims.
     pub payload: Map<String, Value>,
 }
 
-/// The sender of a request, as authenticated.
+/// The sender of a request, as established by authentication.
 #[derive(Debug, Clone)]
 pub struct Caller {
-    /// The satisfied authentication policy.
     pub policy: CallerPolicy,
-    /// Member or user id (SHA-256 of the certificate in hexadecimal digits), or the claim `oid` of the token, or `sub` if the
-    /// issuer has no `oid`. Empty without authentication, or if the token has neither claim.
+    /// The caller's ID. For a certificate, this is its hex-encoded SHA-256 hash. For a token, it is the `oid` claim, or
+    /// `sub` if the issuer does not use `oid`. Empty if the caller is unauthenticated or the token contains neither
+    /// claim.
     pub id: String,
-    /// The token, for [`CallerPolicy::Jwt`].
+    /// The bearer token, if the policy is [`CallerPolicy::Jwt`].
     pub token: Option<Token>,
-    /// Why the credentials of the request are invalid, on a route that also accepts requests without credentials (D12).
+    /// The authentication error, if invalid credentials were sent to a route that also accepts unauthenticated requests
+    /// (D12).
     pub refused: Option<Box<ApiError>>,
 }
 
 impl Token {
-    /// Returns whether the issuer identifies users by `oid` and `tid`, like Microsoft Entra. Others (Google, GitHub, Keycloak)
-    /// use `sub`, which is unique only for one issuer (OpenID Connect Core 1.0, section 2).
+    /// Returns whether the issuer identifies users by `oid` and `tid`, as Microsoft Entra does. Other issuers (Google,
+    /// GitHub, Keycloak) use `sub`, which is unique only within one issuer (OpenID Connect Core 1.0, section 2).
     fn has_object_ids(&self) -> bool {
         self.of_entra || self.payload.contains_key("oid")
     }
 }
 
 impl Caller {
-    /// Returns a caller without authentication.
+    /// Creates an unauthenticated caller.
     #[must_use]
     pub fn anonymous() -> Self {
         Self::identified(CallerPolicy::NoAuth, "")
     }
 
-    /// Returns a caller with an id.
+    /// Creates a caller with the given policy and ID, and no token.
     #[must_use]
     pub fn identified(policy: CallerPolicy, id: impl Into<String>) -> Self {
         Self {
@@ -89,7 +90,7 @@ impl Caller {
         }
     }
 
-    /// Returns the member or user who calls. Only an authorised caller is one.
+    /// Returns the member or user behind the request. The result is meaningful only for an authorised caller.
     #[must_use]
     pub fn principal(&self) -> Principal {
         let kind = if self.policy == CallerPolicy::MemberCert {
@@ -103,7 +104,7 @@ impl Caller {
         }
     }
 
-    /// Returns a caller with a token, identified by `oid` or `sub`.
+    /// Creates a caller from a token, taking its ID from the `oid` or `sub` claim.
     #[must_use]
     pub fn with_token(token: Token) -> Self {
         let id = if token.has_object_ids() { "oid" } else { "sub" };
@@ -119,8 +120,8 @@ impl Caller {
         }
     }
 
-    /// Returns the namespace of the id of a user with a token: the claim `tid` for an `oid`; for a `sub` the issuer that the
-    /// signing key is registered for, not the claim `iss`.
+    /// Returns the namespace in which a token user's ID is unique. For an `oid`, this is the `tid` claim. For a `sub`,
+    /// it is the issuer under which the signing key is registered, not the `iss` claim.
     #[must_use]
     pub fn tenant(&self) -> Option<Value> {
         let token = self.token.as_ref()?;
@@ -130,16 +131,17 @@ impl Caller {
         Some(token.key_issuer.as_str().into())
     }
 
-    /// Returns a claim of the token.
+    /// Returns a claim from the caller's token.
     #[must_use]
     pub fn claim(&self, name: &str) -> Option<&Value> {
         self.token.as_ref()?.payload.get(name)
     }
 }
 
-/// Query parameters of a request.
+/// A request's query parameters.
 ///
-/// Decoded as in CCF: first the whole string (`%XX`, `+` is a space), then split at `&`, then at the first `=`.
+/// As in CCF, the whole string is decoded first (`%XX` escapes, and `+` as a space). It is then split at `&`, and each
+/// pair at its first `=`.
 #[derive(Debug, Clone, Default)]
 pub struct Query {
     pairs: Vec<(String, Option<String>)>,
@@ -158,7 +160,8 @@ impl Query {
         Self { pairs: pairs.collect() }
     }
 
-    /// Returns the value of a parameter; `None` if it is absent or has no `=`. The last of equal names wins.
+    /// Returns a parameter's value, or `None` if the parameter is missing or has no `=`. If a parameter is repeated,
+    /// the last occurrence wins.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&str> {
         self.pairs
@@ -169,7 +172,8 @@ impl Query {
     }
 }
 
-/// Decodes `%XX` as in CCF: invalid escapes are kept, and invalid UTF-8 is replaced. `plain` maps all other bytes.
+/// Decodes `%XX` escapes as CCF does: invalid escapes are left unchanged, and invalid UTF-8 is replaced. Every
+/// unescaped byte is passed through `plain`.
 pub fn percent_decode(raw: &str, plain: impl Fn(u8) -> u8) -> String {
     let bytes = raw.as_bytes();
     let mut out = Vec::with_capacity(bytes.len());
@@ -183,23 +187,22 @@ pub fn percent_decode(raw: &str, plain: impl Fn(u8) -> u8) -> String {
     String::from_utf8_lossy(&out).into_owned()
 }
 
-/// Input of a request handler.
+/// The request data passed to a handler.
 #[derive(Debug, Clone, Default)]
 pub struct Input {
-    /// Path parameters in the order of the template, as received, without percent-decoding.
+    /// Path parameters in route template order, without percent-decoding.
     pub params: Vec<(&'static str, String)>,
-    /// The parsed query.
     pub query: Query,
-    /// The body; for signed requests the whole COSE_Sign1 message.
+    /// The request body. For a signed request, this is the whole COSE_Sign1 message.
     pub body: Bytes,
     /// The last committed transaction when the handler started.
     pub committed: TxId,
-    /// The node's clock when the handler started, in milliseconds since 1970. The host sets it.
+    /// The node's time when the handler started, in milliseconds since the Unix epoch. The host controls this clock.
     pub now: u64,
 }
 
 impl Input {
-    /// Returns the value of a path parameter; empty if the template has no such parameter.
+    /// Returns a path parameter, or an empty string if the route template has no such parameter.
     #[must_use]
     pub fn param(&self, name: &str) -> &str {
         self.params
@@ -208,11 +211,12 @@ impl Input {
             .map_or("", |(_, value)| value)
     }
 
-    /// Parses the body as JSON that can be stored without change: objects have no duplicate names, and numbers keep their
-    /// value. A byte order mark, which some programs write, is ignored.
+    /// Parses the body as JSON that can be stored losslessly: objects must not have duplicate keys, and numbers must
+    /// retain their value. A leading byte order mark, which some programs write, is ignored.
     ///
     /// # Errors
-    /// 400 `InvalidInput` with the position of the syntax error (the reference responds with 500; D4), or with the number.
+    /// Returns 400 `InvalidInput` with the position of a syntax error (where Azure CGS responds with 500; D4), or with
+    /// the number that cannot be stored exactly.
     pub fn json(&self) -> Result<Value> {
         let text = self.body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&self.body);
         from_kept_json(text).map_err(|why| {
@@ -228,7 +232,7 @@ impl Input {
     }
 }
 
-/// Body of a response, by content type.
+/// A response body. The variant determines the content type.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Body {
     /// No body, no content type.
@@ -239,26 +243,23 @@ pub enum Body {
     Text(String),
     /// `text/javascript`.
     JavaScript(String),
-    /// Bytes without a content type: a proposal exactly as it was signed.
+    /// Bytes without a content type, used to return a proposal exactly as it was signed.
     Raw(Bytes),
 }
 
-/// A successful response, whose JSON is a `T`. The transaction is committed only if the status is 2xx.
+/// A successful response with a JSON body of type `T`. The transaction is committed only if the status is 2xx.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Output<T = Untyped> {
-    /// The HTTP status.
     pub status: u16,
-    /// The body.
     pub body: Body,
-    /// Headers beyond the usual ones, in lower case.
+    /// Additional response headers, with lowercase names.
     pub headers: Vec<(&'static str, String)>,
-    /// Claims digest of the transaction's receipt; zero if the handler makes no claims.
+    /// The claims digest for the transaction's receipt. All zeros if the handler sets no claims.
     pub claims_digest: [u8; 32],
     described_as: PhantomData<fn() -> T>,
 }
 
 impl Output {
-    /// Returns a response with this status and body.
     #[must_use]
     pub fn new(status: u16, body: Body) -> Self {
         Self {
@@ -270,19 +271,19 @@ impl Output {
         }
     }
 
-    /// 200 with JSON, formatted like in JavaScript.
+    /// Creates a 200 response with JSON formatted as in JavaScript.
     #[must_use]
     pub fn json(value: &Value) -> Self {
         Self::new(200, Body::Json(to_js_text(value)))
     }
 
-    /// 200 without a body.
+    /// Creates a 200 response without a body.
     #[must_use]
     pub fn empty() -> Self {
         Self::new(200, Body::Empty)
     }
 
-    /// 204.
+    /// Creates a 204 response.
     #[must_use]
     pub fn no_content() -> Self {
         Self::new(204, Body::Empty)
@@ -290,7 +291,7 @@ impl Output {
 }
 
 impl<T> Output<T> {
-    /// Returns the same response without the type of its body.
+    /// Erases the response's body type.
     #[must_use]
     pub fn untyped(self) -> Output {
         Output {
@@ -302,7 +303,7 @@ impl<T> Output<T> {
         }
     }
 
-    /// 200 with JSON text of a `T`.
+    /// Creates a 200 response from a `T` that is already serialised as JSON.
     #[must_use]
     pub fn with_json(text: String) -> Self {
         Self {
@@ -314,7 +315,6 @@ impl<T> Output<T> {
         }
     }
 
-    /// Adds a header.
     #[must_use]
     pub fn with_header(mut self, name: &'static str, value: impl Into<String>) -> Self {
         self.headers.push((name, value.into()));
@@ -322,42 +322,40 @@ impl<T> Output<T> {
     }
 }
 
-/// One cause of an error, as in OData: for example why each authentication policy failed.
+/// One cause of an error, in OData format. For example, an authentication error includes a cause for each policy that
+/// failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ErrorDetail {
-    /// The authentication policy that failed, if the cause is one.
+    /// The authentication policy that failed, if this cause is an authentication failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub auth_policy: Option<String>,
-    /// The OData code of the cause.
+    /// The OData error code.
     pub code: String,
-    /// Description of the cause.
+    /// A human-readable description of the cause.
     pub message: String,
 }
 
-/// Result of a request.
+/// The result type for request handlers.
 pub type Result<T = (), E = ApiError> = std::result::Result<T, E>;
 
-/// An error response: an HTTP status, an OData code and a text that tells the client how to proceed.
+/// An error response with an HTTP status, an OData code and a message that explains how the client can proceed.
 ///
-/// People read the texts and tools compare them. They never contain secrets.
+/// Messages are read by people and compared by tools. They never contain secrets.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{status} {code}: {message}")]
 #[non_exhaustive]
 pub struct ApiError {
-    /// The HTTP status.
     pub status: u16,
-    /// The OData code, for example `ContractNotFound`.
+    /// The OData error code, such as `ContractNotFound`.
     pub code: &'static str,
-    /// The text.
     pub message: String,
-    /// The causes, if there are several.
+    /// The individual causes, if there are several.
     pub details: Vec<ErrorDetail>,
-    /// Headers beyond the usual ones, in lower case.
+    /// Additional response headers, with lowercase names.
     pub headers: Vec<(&'static str, String)>,
 }
 
 impl ApiError {
-    /// Returns an error with this status, code and text.
     #[must_use]
     pub fn new(status: u16, code: &'static str, message: impl Into<String>) -> Self {
         Self {
@@ -369,46 +367,45 @@ impl ApiError {
         }
     }
 
-    /// 400: the input is invalid.
+    /// Creates a 400 error for invalid input.
     #[must_use]
     pub fn bad_request(code: &'static str, message: impl Into<String>) -> Self {
         Self::new(400, code, message)
     }
 
-    /// 403: the caller is authenticated but not authorized.
+    /// Creates a 403 error for a caller that is authenticated but not authorised.
     #[must_use]
     pub fn forbidden(code: &'static str, message: impl Into<String>) -> Self {
         Self::new(403, code, message)
     }
 
-    /// 404: the resource does not exist.
+    /// Creates a 404 error for a resource that does not exist.
     #[must_use]
     pub fn not_found(code: &'static str, message: impl Into<String>) -> Self {
         Self::new(404, code, message)
     }
 
-    /// 500: the service failed.
+    /// Creates a 500 error for a failure inside the service.
     #[must_use]
     pub fn internal(why: impl fmt::Display) -> Self {
         Self::new(500, "InternalError", why.to_string())
     }
 
-    /// Adds a header.
     #[must_use]
     pub fn with_header(mut self, name: &'static str, value: impl Into<String>) -> Self {
         self.headers.push((name, value.into()));
         self
     }
 
-    /// Adds a cause.
+    /// Adds a cause to the error's details.
     #[must_use]
     pub fn with_detail(mut self, detail: ErrorDetail) -> Self {
         self.details.push(detail);
         self
     }
 
-    /// Returns the body of the response, `{"error":{"code":…,"message":…}}`, with `details` before `message` if there are any,
-    /// as in the reference.
+    /// Returns the response body, `{"error":{"code":…,"message":…}}`. Any `details` come before `message`, as in Azure
+    /// CGS.
     #[must_use]
     pub fn body(&self) -> String {
         let mut error = serde_json::Map::new();
@@ -427,7 +424,7 @@ impl From<InvalidTerms> for ApiError {
     }
 }
 
-/// The refusal of work over a limit: nothing was changed, and the caller may retry.
+/// Converts an exceeded limit into a 503 response. The request changed nothing, so the caller can retry it.
 impl From<Exceeded> for ApiError {
     fn from(exceeded: Exceeded) -> Self {
         let text = format!("The request was not processed because {exceeded}. Try again later.");
