@@ -1,4 +1,5 @@
-//! The entries of a map: an ordered tree that shares its nodes with earlier snapshots, and allocates no more than they hold.
+//! A persistent ordered tree that stores a map's entries. It shares nodes with previous snapshots, and its nodes
+//! allocate no spare capacity.
 
 use std::{fmt, mem, slice, sync::Arc};
 
@@ -6,12 +7,13 @@ use bytes::Bytes;
 
 use crate::Versioned;
 
-/// Maximum number of entries in a leaf, and of children in a branch. A write copies the nodes on its path that a snapshot shares.
+/// Maximum number of entries in a leaf or children in a branch. A write copies every node on its path that is shared
+/// with a snapshot.
 const WIDTH: usize = 24;
 
 type Entry = (Bytes, Versioned);
 
-/// Entries in key order. Clones are cheap and independent.
+/// A map's entries in key order. Clones are cheap and independent.
 #[derive(Clone, Default)]
 pub(crate) struct MapEntries {
     root: Arc<Node>,
@@ -28,29 +30,26 @@ enum Node {
 struct Branch {
     /// The child with the smallest keys.
     first: Arc<Node>,
-    /// The other children, in order.
+    /// The remaining children, in key order.
     others: Vec<Child>,
 }
 
 #[derive(Clone)]
 struct Child {
-    /// Lower bound of its keys, and a higher one than all keys of the previous child.
+    /// The lower bound for this child's keys. It is greater than every key in the previous child.
     from: Box<[u8]>,
     node: Arc<Node>,
 }
 
 impl MapEntries {
-    /// Returns the number of entries.
     pub(crate) fn len(&self) -> usize {
         self.len
     }
 
-    /// Returns whether there are no entries.
     pub(crate) fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Returns the value of `key`.
     pub(crate) fn get(&self, key: &[u8]) -> Option<&Versioned> {
         let mut node = &self.root;
         loop {
@@ -64,7 +63,8 @@ impl MapEntries {
         }
     }
 
-    /// Sets the value of a key, and returns the previous one. The memory of the previous key is released with it.
+    /// Sets a key's value and returns the previous value. The stored key is replaced too, so that the old key's memory
+    /// is released.
     pub(crate) fn insert(&mut self, key: Bytes, value: Versioned) -> Option<Versioned> {
         let (previous, split) = insert(&mut self.root, (key, value));
         if let Some(right) = split {
@@ -78,9 +78,9 @@ impl MapEntries {
         previous
     }
 
-    /// Removes a key, and returns its value.
+    /// Removes a key and returns its value.
     pub(crate) fn remove(&mut self, key: &[u8]) -> Option<Versioned> {
-        // Without this, a removal that has no effect would copy nodes.
+        // Check first, so that removing a missing key does not copy any nodes.
         self.get(key)?;
         let removed = remove(&mut self.root, key);
         self.len -= usize::from(removed.is_some());
@@ -117,7 +117,7 @@ impl Node {
 }
 
 impl Branch {
-    /// Returns the index in `others` of the child for `key`; `None` for the first child.
+    /// Returns the index in `others` of the child that covers `key`, or `None` if the first child covers it.
     fn index(&self, key: &[u8]) -> Option<usize> {
         self.others.partition_point(|child| &*child.from <= key).checked_sub(1)
     }
@@ -137,7 +137,7 @@ impl Branch {
         }
     }
 
-    /// Removes the child for `key`. Its keys then belong to a neighbour.
+    /// Removes the child that covers `key`. A neighbouring child takes over its key range.
     fn remove_child(&mut self, key: &[u8]) {
         match self.index(key) {
             Some(at) => drop(self.others.remove(at)),
@@ -151,7 +151,8 @@ fn position(entries: &[Entry], key: &[u8]) -> Result<usize, usize> {
     entries.binary_search_by(|(own, _)| (**own).cmp(key))
 }
 
-/// Inserts an entry below a node. Returns the previous value, and a new node to the right if this one was full.
+/// Inserts an entry into the subtree at `node`. Returns the previous value, and a new right sibling if the node had to
+/// split.
 fn insert(node: &mut Arc<Node>, entry: Entry) -> (Option<Versioned>, Option<Child>) {
     match Arc::make_mut(node) {
         Node::Leaf(entries) => match position(entries, &entry.0) {
@@ -186,14 +187,15 @@ fn insert(node: &mut Arc<Node>, entry: Entry) -> (Option<Versioned>, Option<Chil
     }
 }
 
-/// Inserts an item into a node. Returns the items for a new node to the right if this one was full.
+/// Inserts an item into a node's list. If the node overflows, splits it and returns the items for its new right
+/// sibling.
 fn insert_at<T>(items: &mut Vec<T>, at: usize, item: T) -> Vec<T> {
     items.reserve_exact(1);
     items.insert(at, item);
     if items.len() <= WIDTH {
         return Vec::new();
     }
-    // Keys often ascend; then the node on the left stays full.
+    // Keys are often inserted in ascending order. In that case, split at the end so that the left node stays full.
     let is_last = at + 1 == items.len();
     let right = items.split_off(if is_last { at } else { items.len() / 2 });
     items.shrink_to_fit();
@@ -219,10 +221,10 @@ fn remove(node: &mut Arc<Node>, key: &[u8]) -> Option<Versioned> {
     }
 }
 
-/// Iterates over entries in key order.
+/// An iterator over a map's entries in key order.
 pub(crate) struct Iter<'a> {
     entries: slice::Iter<'a, Entry>,
-    /// The nodes after the current leaf, the next one last.
+    /// A stack of the nodes still to visit after the current leaf.
     later: Vec<&'a Node>,
 }
 
@@ -279,7 +281,8 @@ mod tests {
         Bytes::from(number.to_string())
     }
 
-    /// Checks that all leaves have the same depth, and that no node is too large or has room for more. Returns the depth.
+    /// Asserts that all leaves are at the same depth and that no node is oversized or has spare capacity. Returns the
+    /// depth.
     fn check(node: &Node) -> usize {
         match node {
             Node::Leaf(entries) => {
@@ -309,7 +312,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(32))]
 
-        /// Long series in one order, as of counters, make nodes split at their ends.
+        /// Uses long monotonic runs of keys, like those that counters produce, so that nodes split at their ends.
         #[test]
         fn entries_behave_like_an_ordered_map(
             series in prop::collection::vec((any::<bool>(), any::<u16>(), 0..800u16, -2..3i16), 1..12),

@@ -1,12 +1,12 @@
-//! Versioned maps, transactions, read sets and write sets; no I/O.
+//! An in-memory store of versioned maps, with transactions, read sets and write sets. This crate performs no I/O.
 //!
-//! A [`State`] is an immutable snapshot of all maps with structural sharing: clones are cheap, and readers never block
-//! writers. A [`Tx`] runs on one snapshot, sees its own writes, and records a [`ReadSet`] (optimistic concurrency
-//! control). To commit it, the sequencer validates the read set against the latest state. It then applies the
-//! [`WriteSet`], or has the transaction run again.
+//! A [`State`] is an immutable snapshot of all maps. Snapshots share structure, so clones are cheap and readers never
+//! block writers. A [`Tx`] runs against one snapshot, sees its own writes, and records a [`ReadSet`] for optimistic
+//! concurrency control. To commit a transaction, the sequencer validates its read set against the latest state, and
+//! then either applies its [`WriteSet`] or runs it again.
 //!
-//! Maps, keys and values are those of CCF's ledger: a map is *public* exactly if its name starts with `public:`; keys
-//! and values are bytes.
+//! The data model follows CCF's ledger. Keys and values are bytes, and a map is *public* if and only if its name starts
+//! with `public:`.
 
 #![warn(missing_docs)]
 
@@ -26,17 +26,17 @@ pub use tx::{ReadConflict, ReadSet, Tx};
 pub use versioned::Versioned;
 pub use writes::{MapWrites, ParseTxIdError, TxId, WriteSet};
 
-/// Key of the only entry in a single-value table: eight zero bytes (CCF).
+/// The key of the only entry in a single-value table. As in CCF, it is eight zero bytes.
 pub const UNIT_KEY: [u8; 8] = [0; 8];
 
-/// Selected keys of a map.
+/// A selection of keys in a map.
 #[derive(Debug, Clone, Copy)]
 pub enum Keys<'a> {
-    /// None.
+    /// No keys.
     None,
-    /// All.
+    /// Every key in the map.
     All,
-    /// These.
+    /// Only the keys in the given set.
     Only(&'a BTreeSet<Vec<u8>>),
 }
 

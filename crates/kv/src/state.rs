@@ -1,4 +1,4 @@
-//! States: all maps as of one transaction, and their restoration from a snapshot.
+//! The state of all maps as of one transaction, and restoring that state from a snapshot.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use imbl::OrdMap;
 
 use crate::{TxId, WriteSet, entries::MapEntries, versioned::Versioned};
 
-/// A map with its entries.
+/// A map's entries and the ID of the last transaction that changed it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Map {
     pub(crate) entries: MapEntries,
@@ -15,7 +15,7 @@ pub struct Map {
 }
 
 impl Map {
-    /// Returns the last transaction that wrote to this map or removed from it.
+    /// Returns the last transaction that wrote or removed a key in this map.
     #[must_use]
     pub fn changed(&self) -> TxId {
         self.changed
@@ -42,13 +42,14 @@ impl Map {
 /// All maps as of one transaction. Clones are cheap and independent.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct State {
-    /// Names are shared, since each transaction copies the nodes of this tree that lead to the maps that it writes.
+    /// Map names are reference-counted, because every transaction clones the tree nodes on the path to each map that it
+    /// writes.
     pub(crate) maps: OrdMap<Arc<str>, Map>,
     pub(crate) tx_id: TxId,
 }
 
 impl State {
-    /// Returns the last transaction of this state.
+    /// Returns the last transaction applied to this state.
     #[must_use]
     pub fn tx_id(&self) -> TxId {
         self.tx_id
@@ -60,12 +61,12 @@ impl State {
         self.maps.get(map)?.entries.get(key)
     }
 
-    /// Iterates over the entries of a map in key order.
+    /// Iterates over a map's entries in key order.
     pub fn iter(&self, map: &str) -> impl Iterator<Item = (&Bytes, &Versioned)> {
         self.maps.get(map).into_iter().flat_map(|map| map.entries.iter())
     }
 
-    /// Iterates over all maps that were ever written, by name.
+    /// Iterates over every map that has ever been written, in name order.
     pub fn maps(&self) -> impl Iterator<Item = (&str, &Map)> {
         self.maps.iter().map(|(name, map)| (&**name, map))
     }
@@ -75,7 +76,7 @@ impl State {
         self.maps.keys().map(|name| &**name)
     }
 
-    /// Returns the number of entries of a map.
+    /// Returns the number of entries in a map.
     #[must_use]
     pub fn len(&self, map: &str) -> usize {
         self.maps.get(map).map_or(0, |map| map.entries.len())
@@ -87,14 +88,14 @@ impl State {
         self.len(map) == 0
     }
 
-    /// Returns the last transaction that changed a map; `0.0` if there is none.
+    /// Returns the last transaction that changed a map, or `0.0` if the map has never been written.
     #[must_use]
     pub fn changed(&self, map: &str) -> TxId {
         self.maps.get(map).map_or_else(TxId::default, |map| map.changed)
     }
 
-    /// Applies transaction `tx_id` with its writes. Keys and values are copied, because the state is long-lived and
-    /// must not keep the memory of the whole request or ledger file alive.
+    /// Applies the writes of transaction `tx_id`. Keys and values are copied, because the state is long-lived and must
+    /// not keep a whole request or ledger file in memory.
     pub fn apply(&mut self, tx_id: TxId, writes: &WriteSet) {
         for (name, writes) in writes.maps() {
             let copied = writes.iter().map(|(key, value)| match value {
@@ -106,8 +107,8 @@ impl State {
         self.tx_id = tx_id;
     }
 
-    /// Applies transaction `tx_id` without copying its writes. Each key and value must have memory of its own, as after
-    /// decoding a ledger entry.
+    /// Applies transaction `tx_id` without copying its writes. Each key and value must own its allocation, as is the
+    /// case after decoding a ledger entry.
     pub fn apply_decoded(&mut self, tx_id: TxId, writes: WriteSet) {
         for (name, writes) in writes.into_maps() {
             self.apply_map(tx_id, &name, writes);
@@ -129,8 +130,8 @@ impl State {
         }
     }
 
-    /// Adds the maps of `other` that this state does not have, with their versions. These must not be later than this
-    /// state.
+    /// Adds the maps from `other` that are missing in this state, preserving their versions. Those versions must not be
+    /// newer than this state's last transaction.
     pub fn add_maps(&mut self, other: &Self) {
         for (name, map) in &other.maps {
             if !self.maps.contains_key(name) {
@@ -140,56 +141,57 @@ impl State {
     }
 }
 
-/// Copies a key and its value into one allocation.
+/// Copies a key and its value into a single allocation.
 fn copy(key: &[u8], value: &[u8]) -> (Bytes, Option<Bytes>) {
     let mut value = Bytes::from([key, value].concat());
     let key = value.split_to(key.len());
     (key, Some(value))
 }
 
-/// Reason why entries do not form a state. Error texts contain no keys, because the map may be private.
+/// The reason why a set of entries does not form a valid state. Error messages never include keys, because the map may
+/// be private.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RestoreError {
     /// Two maps have the same name.
     #[error("duplicate map {0:?}")]
     MapTwice(String),
-    /// Two entries of a map have the same key.
+    /// A map contains the same key twice.
     #[error("map {0:?} contains a duplicate key")]
     KeyTwice(String),
-    /// The last change of a map is not a transaction of the state.
+    /// A map's last change is an invalid transaction ID or is later than the state's last transaction.
     #[error(
         "map {map:?} was last changed by transaction {changed}, which is invalid or later than the state's last \
          transaction ({last})"
     )]
     Changed {
-        /// The map.
+        /// The map's name.
         map: String,
-        /// The claimed last change.
+        /// The transaction given as the map's last change.
         changed: TxId,
-        /// The last transaction of the state.
+        /// The state's last transaction.
         last: TxId,
     },
-    /// The version of an entry is not a transaction up to the last change of its map.
+    /// An entry's version is an invalid transaction ID or is later than its map's last change.
     #[error(
         "an entry in map {map:?} was written by transaction {written}, which is invalid or later than the map's last \
          change ({changed})"
     )]
     Written {
-        /// The map.
+        /// The map's name.
         map: String,
-        /// The version of the entry.
+        /// The entry's version.
         written: TxId,
-        /// The last change of the map.
+        /// The last transaction that changed the map.
         changed: TxId,
     },
-    /// An entry without a map.
+    /// An entry was added before any map was started.
     #[error("an entry does not belong to any map")]
     NoMap,
 }
 
-/// Rebuilds a state from the output of [`State::maps`]: one map after the other, each followed by its entries, in any
-/// order.
+/// Rebuilds a state from the output of [`State::maps`]. Add each map followed by its entries. Both the maps and the
+/// entries can be in any order.
 #[derive(Debug)]
 pub struct StateBuilder {
     state: State,
@@ -197,7 +199,7 @@ pub struct StateBuilder {
 }
 
 impl StateBuilder {
-    /// Starts a state whose last transaction is `tx_id`.
+    /// Starts building a state whose last transaction is `tx_id`.
     #[must_use]
     pub fn new(tx_id: TxId) -> Self {
         Self {
@@ -209,10 +211,10 @@ impl StateBuilder {
         }
     }
 
-    /// Starts a map whose last change is the transaction `changed`.
+    /// Starts a new map that was last changed by the transaction `changed`.
     ///
     /// # Errors
-    /// The map exists, or `changed` is not a transaction of the state.
+    /// Fails if the map already exists, or if `changed` is invalid or later than the state's last transaction.
     pub fn map(&mut self, name: &str, changed: TxId) -> Result<(), RestoreError> {
         self.close();
         let last = self.state.tx_id;
@@ -239,7 +241,8 @@ impl StateBuilder {
     /// Adds an entry to the current map.
     ///
     /// # Errors
-    /// There is no current map, the key exists, or `written` is not a transaction up to the last change of the map.
+    /// Fails if no map has been started, if the key already exists, or if `written` is invalid or later than the map's
+    /// last change.
     pub fn entry(&mut self, key: Bytes, value: Bytes, written: TxId) -> Result<(), RestoreError> {
         let (name, map) = self.open.as_mut().ok_or(RestoreError::NoMap)?;
         if written.seqno == 0 || written > map.changed {

@@ -72,7 +72,7 @@ proptest! {
             state.apply(TxId::new(2, seqno), &writes);
         }
         snapshots.push((state, model));
-        // Earlier snapshots are unaffected by later transactions.
+        // Previous snapshots are unaffected by later transactions.
         for (state, model) in snapshots {
             for (index, map) in MAPS.iter().enumerate() {
                 let found: Vec<_> = state.iter(map).map(|(key, v)| (key[0], v.value[0])).collect();
@@ -118,7 +118,7 @@ proptest! {
         prop_assert_eq!(builder.finish(), state);
     }
 
-    /// A conflict is reported exactly if running the second transaction after the first could change its reads.
+    /// A conflict is reported if and only if running the second transaction after the first could change what it reads.
     #[test]
     fn a_transaction_conflicts_exactly_if_its_reads_changed(
         before in prop::collection::vec(step(), 0..12),
@@ -136,7 +136,7 @@ proptest! {
         play(&mut two, &mut model, &second);
         let (_, writes) = one.into_parts();
         let (reads, _) = two.into_parts();
-        // Reads of the second transaction, except those of its own writes.
+        // Consider the second transaction's reads, except for reads of its own writes.
         let mut own: Vec<(usize, u8)> = Vec::new();
         let mut touched = false;
         for step in &second {

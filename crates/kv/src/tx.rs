@@ -6,9 +6,9 @@ use bytes::Bytes;
 
 use crate::{State, TxId, WriteSet};
 
-/// A running transaction: a view of one state, including its own writes.
+/// A transaction in progress, which sees its base state plus its own writes.
 ///
-/// It has no side effects; its result is a [`ReadSet`] and a [`WriteSet`].
+/// A transaction has no side effects. Its result is a [`ReadSet`] and a [`WriteSet`].
 #[derive(Debug, Clone)]
 pub struct Tx {
     base: State,
@@ -33,7 +33,7 @@ impl Tx {
         &self.base
     }
 
-    /// Returns the value of `key`, including own writes.
+    /// Returns the value of `key`, taking this transaction's own writes into account.
     pub fn get(&mut self, map: &str, key: &[u8]) -> Option<Bytes> {
         if let Some(own) = self.writes.get(map, key) {
             return own.cloned();
@@ -43,19 +43,19 @@ impl Tx {
         found.map(|versioned| versioned.value.clone())
     }
 
-    /// Returns whether `key` exists, including own writes.
+    /// Returns whether `key` exists, taking this transaction's own writes into account.
     pub fn has(&mut self, map: &str, key: &[u8]) -> bool {
         self.get(map, key).is_some()
     }
 
-    /// Returns the version of `key` in the base state; `None` if the key does not exist there.
+    /// Returns the version of `key` in the base state, or `None` if the key does not exist there.
     pub fn written(&mut self, map: &str, key: &[u8]) -> Option<TxId> {
         let version = self.base.get(map, key).map(|versioned| versioned.written);
         self.reads.key(map, key, version);
         version
     }
 
-    /// Returns all entries of a map in key order, including own writes.
+    /// Returns all of a map's entries in key order, taking this transaction's own writes into account.
     pub fn entries(&mut self, map: &str) -> Vec<(Bytes, Bytes)> {
         self.reads.map(map, self.base.changed(map));
         let stored = self
@@ -75,7 +75,8 @@ impl Tx {
         merged.into_iter().collect()
     }
 
-    /// Returns whether a map has no entries, including own writes. Unlike [`Self::entries`], copies none of them.
+    /// Returns whether a map is empty, taking this transaction's own writes into account. Unlike [`Self::entries`],
+    /// this does not copy any entries.
     pub fn is_empty(&mut self, map: &str) -> bool {
         self.reads.map(map, self.base.changed(map));
         let mut stored = self.base.iter(map);
@@ -95,7 +96,8 @@ impl Tx {
         self.writes.remove(map, key);
     }
 
-    /// Makes the transaction valid only directly after its base state: any transaction in between is a conflict.
+    /// Requires this transaction to be ordered directly after its base state. Any intervening transaction then causes a
+    /// conflict.
     pub fn require_exact_base(&mut self) {
         self.reads.require_base(self.base.tx_id());
     }
@@ -106,27 +108,27 @@ impl Tx {
         self.writes.is_empty()
     }
 
-    /// Returns the writes so far.
+    /// Returns the writes made so far.
     #[must_use]
     pub fn writes(&self) -> &WriteSet {
         &self.writes
     }
 
-    /// Rolls back to an earlier write set of this transaction. The read set is kept, because the decision to roll back
-    /// depends on it.
+    /// Rolls this transaction back to a previous write set. The read set is not rolled back, because the decision to
+    /// roll back depends on those reads.
     pub fn restore_writes(&mut self, writes: WriteSet) {
         self.writes = writes;
     }
 
-    /// Returns read set and write set.
+    /// Consumes the transaction and returns its read set and write set.
     #[must_use]
     pub fn into_parts(self) -> (ReadSet, WriteSet) {
         (self.reads, self.writes)
     }
 }
 
-/// Read set of a transaction: the version of each key that was read (`None` if absent), and the last change of each map
-/// that was read as a whole.
+/// A transaction's read set. It records the version of each key that was read (`None` for a missing key), and the last
+/// change to each map that was read as a whole.
 #[derive(Debug, Clone, Default)]
 pub struct ReadSet {
     keys: KeyReads,
@@ -134,18 +136,18 @@ pub struct ReadSet {
     exact: Option<TxId>,
 }
 
-/// The keys that a transaction has read, in a few allocations: most transactions read about a dozen, and another thread
-/// frees them.
+/// The keys that a transaction has read, packed into a few shared buffers. This minimises allocations, because most
+/// transactions read about a dozen keys and another thread frees the memory.
 #[derive(Debug, Clone, Default)]
 struct KeyReads {
-    /// Names of the maps, one after the other.
+    /// The map names of all reads, concatenated.
     maps: String,
-    /// The keys, one after the other.
+    /// The keys of all reads, concatenated.
     keys: Vec<u8>,
     reads: Vec<KeyRead>,
 }
 
-/// A read of a key, with the lengths of its names in [`KeyReads`].
+/// One key read. The lengths locate its map name and key in the buffers of [`KeyReads`].
 #[derive(Debug, Clone, Copy)]
 struct KeyRead {
     map_len: usize,
@@ -154,7 +156,6 @@ struct KeyRead {
 }
 
 impl KeyReads {
-    /// Number of reads for which there is room at first.
     const FIRST: usize = 32;
 
     fn push(&mut self, map: &str, key: &[u8], version: Option<TxId>) {
@@ -170,8 +171,8 @@ impl KeyReads {
         });
     }
 
-    /// Keeps one read of each key, and makes room for as many more. All reads of a key have the same version, since they
-    /// have the same base state.
+    /// Deduplicates the reads and reserves space for as many again. All reads of a key have the same version, because
+    /// they use the same base state.
     fn remove_duplicates(&mut self) {
         let distinct: BTreeMap<_, _> = self.iter().map(|(map, key, version)| ((map, key), version)).collect();
         let mut kept = Self::default();
@@ -182,7 +183,7 @@ impl KeyReads {
         *self = kept;
     }
 
-    /// Iterates over the reads: map, key, version.
+    /// Iterates over the reads as (map, key, version).
     fn iter(&self) -> impl Iterator<Item = (&str, &[u8], Option<TxId>)> {
         let mut maps = self.maps.as_str();
         let mut keys = self.keys.as_slice();
@@ -195,27 +196,27 @@ impl KeyReads {
     }
 }
 
-/// Conflict with a concurrent transaction: the transaction must run again.
+/// A conflict with a concurrent transaction. The transaction whose reads were invalidated must be run again.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadConflict {
     /// A key that was read has been written, created or removed.
     #[error("a key of {map} has changed")]
     Key {
-        /// The map of the key.
+        /// The name of the map that contains the key.
         map: String,
     },
     /// A map that was read as a whole has changed.
     #[error("{map} has changed")]
     Map {
-        /// The map.
+        /// The map's name.
         map: String,
     },
-    /// The transaction is valid only directly after its base state, but other transactions were ordered in between.
+    /// The transaction must directly follow its base state, but other transactions were ordered in between.
     #[error("the transaction requires the state at {expected}, but the latest state is {actual}")]
     StaleBase {
-        /// The base state.
+        /// The base state's transaction ID.
         expected: TxId,
-        /// The latest state.
+        /// The latest state's transaction ID.
         actual: TxId,
     },
 }
@@ -228,14 +229,14 @@ impl ReadSet {
         }
     }
 
-    /// Records that the whole map was read, with its last change.
+    /// Records that a whole map was read when its last change was `changed`.
     pub fn map(&mut self, map: &str, changed: TxId) {
         if !self.is_exact() && !self.maps.contains_key(map) {
             self.maps.insert(map.to_owned(), changed);
         }
     }
 
-    /// Records that the transaction is valid only directly after `tx_id`. This covers all other reads.
+    /// Records that the transaction must directly follow `tx_id`. This requirement subsumes all other reads.
     pub fn require_base(&mut self, tx_id: TxId) {
         self.exact = Some(tx_id);
     }
@@ -249,7 +250,7 @@ impl ReadSet {
     /// Validates the read set against `state`.
     ///
     /// # Errors
-    /// The first conflict.
+    /// Returns the first conflict found.
     pub fn check(&self, state: &State) -> Result<(), ReadConflict> {
         if let Some(expected) = self.exact.filter(|expected| *expected != state.tx_id()) {
             return Err(ReadConflict::StaleBase {
@@ -270,7 +271,6 @@ impl ReadSet {
         Ok(())
     }
 
-    /// Returns the number of recorded reads of keys.
     #[cfg(test)]
     pub(crate) fn recorded_keys(&self) -> usize {
         self.keys.reads.len()

@@ -7,8 +7,8 @@ use crate::TxId;
 /// A value with its version.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Versioned {
-    /// The value.
+    /// The stored bytes.
     pub value: Bytes,
-    /// The transaction that wrote it.
+    /// The transaction that wrote this value.
     pub written: TxId,
 }

@@ -1,15 +1,15 @@
-//! Ids of transactions, and their writes.
+//! Transaction IDs and write sets.
 
 use std::{collections::BTreeMap, fmt, str::FromStr};
 
 use bytes::Bytes;
 
-/// Transaction ID: `view.seqno`, for example `2.17`.
+/// A transaction ID, written as `view.seqno`, such as `2.17`.
 ///
-/// Ordered by view, then seqno. `0.0` precedes the first transaction.
+/// IDs are ordered by view and then by sequence number. `0.0` precedes the first transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct TxId {
-    /// Raft term of the leader that ordered the transaction, plus one. The first view of a service is 2.
+    /// The Raft term of the leader that ordered the transaction, plus one. A service's first view is 2.
     pub view: u64,
     /// Position in the ledger, starting at 1.
     pub seqno: u64,
@@ -29,7 +29,7 @@ impl fmt::Display for TxId {
     }
 }
 
-/// The text is not `view.seqno` with two positive decimal numbers.
+/// The error returned when a string is not a transaction ID of the form `view.seqno` with two positive decimal numbers.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid transaction ID {0:?}: expected VIEW.SEQNO")]
 pub struct ParseTxIdError(pub String);
@@ -48,13 +48,13 @@ impl FromStr for TxId {
     }
 }
 
-/// Writes of one transaction to one map: key to new value, or to `None` for a removal.
+/// One transaction's writes to one map. Each key maps to its new value, or to `None` if it was removed.
 pub type MapWrites = BTreeMap<Bytes, Option<Bytes>>;
 
-/// Write set of a transaction: its writes by map name and key.
+/// A transaction's writes, grouped by map name and key.
 ///
 /// Maps and keys are sorted as in CCF's ledger, so equal write sets have equal encodings. The last write to a key wins.
-/// A removal is kept even if the key did not exist.
+/// A removal is recorded even if the key did not exist.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WriteSet {
     maps: BTreeMap<String, MapWrites>,
@@ -79,7 +79,7 @@ impl WriteSet {
         };
     }
 
-    /// Returns the change to `key`: `None` if there is none, `Some(None)` for a removal, `Some(Some(value))` for a
+    /// Returns the change to `key`: `None` if it is unchanged, `Some(None)` for a removal, or `Some(Some(value))` for a
     /// write.
     #[must_use]
     pub fn get(&self, map: &str, key: &[u8]) -> Option<Option<&Bytes>> {
@@ -92,12 +92,12 @@ impl WriteSet {
         self.maps.get(map)
     }
 
-    /// Iterates over all maps with at least one write, by name.
+    /// Iterates over the maps that have at least one write, in name order.
     pub fn maps(&self) -> impl Iterator<Item = (&str, &MapWrites)> {
         self.maps.iter().map(|(name, writes)| (name.as_str(), writes))
     }
 
-    /// Returns all maps with at least one write, by name.
+    /// Consumes the write set and iterates over the maps that have at least one write, in name order.
     pub(crate) fn into_maps(self) -> impl Iterator<Item = (String, MapWrites)> {
         self.maps.into_iter()
     }
