@@ -1,11 +1,11 @@
-//! The ballots that CCF's tools and all clients send. Any other script can be a ballot as well.
+//! The standard ballot scripts that CCF's tools and all clients send. Any other script can also be a ballot.
 
-/// The ballot of a member that agrees.
+/// The ballot script for a vote in favour.
 pub const ACCEPT: &str = "export function vote (proposal, proposerId) { return true }";
-/// The ballot of a member that disagrees.
+/// The ballot script for a vote against.
 pub const REJECT: &str = "export function vote (proposal, proposerId) { return false }";
 
-/// Returns the vote of a ballot with exactly one of these texts, which need not be run.
+/// Returns the vote if `ballot` is exactly [`ACCEPT`] or [`REJECT`], so that the script does not have to be run.
 #[must_use]
 pub fn constant_vote(ballot: &str) -> Option<bool> {
     match ballot {

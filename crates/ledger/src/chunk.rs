@@ -1,5 +1,7 @@
-//! Chunk files, the pieces of a ledger, in CCF's format: a header of eight bytes with the offset of the position table,
-//! the entries back to back, and in a complete chunk the position table with one u32 per entry.
+//! Chunk files, which store the ledger in CCF's format.
+//!
+//! A chunk starts with an 8-byte header that holds the offset of the position table, followed by the entries back to
+//! back. A complete chunk ends with the position table, which has one `u32` per entry.
 
 mod reader;
 mod writer;
@@ -11,15 +13,15 @@ use std::{fmt, str::FromStr};
 
 use crate::LedgerError;
 
-/// Size of the header in bytes.
+/// Size of the chunk header in bytes.
 pub const CHUNK_HEADER_LEN: u64 = 8;
 
 const PREFIX: &str = "ledger_";
 const COMMITTED: &str = ".committed";
 const RECOVERY: &str = ".recovery";
 const IGNORED: &str = ".ignored";
-/// Suffixes of files that CCF leaves in the directory and never reads again: chunks that a recovery of CCF 1 could not
-/// use, and copies of the committed part of a chunk (CCF 7).
+/// Suffixes of files that CCF leaves in the ledger directory and never reads again. These are chunks that a CCF 1
+/// recovery could not use, and copies of a chunk's committed prefix (CCF 7).
 const UNUSED: [&str; 2] = [".corrupted", ".committed_prefix"];
 
 /// The name of a chunk file: `ledger_<start>[-<end>][.committed][.recovery][.ignored]`.
@@ -27,11 +29,11 @@ const UNUSED: [&str; 2] = [".corrupted", ".committed_prefix"];
 pub struct ChunkName {
     /// Seqno of the first entry.
     pub start: u64,
-    /// Seqno of the last entry; `None` while the chunk is being written.
+    /// Seqno of the last entry, or `None` while the chunk is being written.
     pub end: Option<u64>,
     /// Whether all entries are committed, so that the file no longer changes.
     pub committed: bool,
-    /// Whether an unfinished recovery wrote the file.
+    /// Whether the file was written by a recovery that has not finished.
     pub recovery: bool,
     /// Whether the file is obsolete and must be skipped.
     pub ignored: bool,
@@ -62,7 +64,8 @@ impl ChunkName {
         }
     }
 
-    /// Returns whether a file name has the prefix of chunk files; other such names are errors.
+    /// Returns whether a file name claims to be a chunk, meaning that it has the chunk prefix and none of CCF's
+    /// unused-file suffixes. It is an error for such a name to be malformed.
     #[must_use]
     pub fn is_chunk(name: &str) -> bool {
         name.starts_with(PREFIX) && !UNUSED.iter().any(|suffix| name.ends_with(suffix))
@@ -125,24 +128,24 @@ fn seqno(text: &str) -> Option<u64> {
         .filter(|number| *number > 0 && number.to_string() == text)
 }
 
-/// Selects the chunk files that make up a ledger.
+/// Options that select which chunk files make up a ledger.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Selection {
-    /// Select committed chunks only.
+    /// Whether to include only committed chunks.
     pub committed_only: bool,
-    /// Include chunks of an unfinished recovery.
+    /// Whether to include chunks from an unfinished recovery.
     pub recovery: bool,
 }
 
-/// Returns the chunks of a ledger in order, given the names of all files in its directory. Other files (snapshots) and
-/// `.ignored` chunks are skipped.
+/// Returns a ledger's chunks in order, given the names of all files in its directory. Other files, such as snapshots,
+/// and `.ignored` chunks are skipped.
 ///
-/// A chunk without an end in its name may have successors: CCF adds the end when the chunk is committed, possibly some
-/// chunks later. Missing transactions between such chunks are detected when they are read.
+/// A chunk whose name has no end seqno may have successors, because CCF adds the end only when the chunk is committed,
+/// which can be several chunks later. Missing transactions between such chunks are detected when the chunks are read.
 ///
 /// # Errors
-/// A malformed chunk name; two files for one seqno; a gap after a chunk with an end; a committed chunk after one
-/// without.
+/// Fails if a chunk name is malformed, two files cover the same seqno, there is a gap after a chunk with an end seqno,
+/// or a committed chunk follows a chunk without one.
 pub fn sequence<'a>(
     names: impl IntoIterator<Item = &'a str>,
     selection: Selection,

@@ -1,8 +1,9 @@
-//! Proof that a ledger continues a receipt that a client kept, without a new receipt for the same transaction.
+//! Proof that a ledger extends the history attested by a client's pinned receipt, without issuing a new receipt for the
+//! same transaction.
 //!
-//! A receipt is signed by the service of its time. After a recovery, the new service cannot make receipts of earlier
-//! transactions until it has the ledger secrets. It can always prove that its own ledger contains the signature
-//! transaction on which the kept receipt is based.
+//! A receipt is signed under the service identity that was current at the time. After disaster recovery, the new
+//! service cannot issue receipts for older transactions until it has the ledger secrets. However, it can always prove
+//! that its own ledger contains the signature transaction on which the pinned receipt is based.
 
 use base64::prelude::*;
 use crypto::Certificate;
@@ -18,61 +19,62 @@ use crate::{
     tables,
 };
 
-/// Maximum length of [`Continuity::entry`]: the serialised tree of a signature transaction has 32 bytes for each
-/// transaction since the previous signature.
+/// Maximum length of [`Continuity::entry`]. A signature transaction can be large, because its serialised Merkle tree
+/// takes 32 bytes for each transaction since the previous signature.
 const MAX_ENTRY_BASE64: usize = 16 << 20;
 
-/// An earlier signature transaction, with the proof that the ledger of the current service contains it.
+/// A past signature transaction, with proof that the current service's ledger contains it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Continuity {
-    /// Base64 of the ledger entry of the signature transaction that covers the requested transaction.
+    /// The Base64-encoded ledger entry of the signature transaction that covers the requested transaction.
     pub entry: String,
-    /// The path from the leaf of that entry to the signed root.
+    /// The Merkle path from the leaf of `entry` to the signed root.
     pub proof: Vec<ProofStep>,
-    /// PEM certificate of the signing node, issued by the current service.
+    /// The signing node's PEM certificate, issued by the current service.
     pub certificate: String,
-    /// Id of the signing node.
+    /// The signing node's ID.
     pub node_id: String,
-    /// Base64 of the node's DER signature over the root.
+    /// The node's DER signature over the root, Base64-encoded.
     pub signature: String,
 }
 
-/// Why a ledger does not provably continue a kept receipt.
+/// Reason why a continuity proof does not show that the ledger extends a pinned receipt.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ContinuityError {
-    /// The proof cannot be read, or the signature transaction does not match it.
+    /// The proof is malformed, or does not match the signature transaction.
     #[error("cannot read the continuity proof: {0}")]
     Malformed(#[from] LedgerError),
-    /// The kept receipt itself is malformed.
+    /// The pinned receipt itself is malformed.
     #[error("invalid stored receipt: {0}")]
     Receipt(LedgerError),
-    /// The current service did not sign a ledger that contains the signature transaction.
+    /// The proof does not show that the current service signed a ledger that contains the signature transaction.
     #[error("failed to verify the signature transaction: {0}")]
     Unproven(ReceiptError),
-    /// The signature transaction is over another root than the kept receipt, or made by another node: the ledger has
-    /// another history.
+    /// The signature transaction has a different root or signing node than the pinned receipt, which means that the
+    /// ledger has forked.
     #[error(
         "the ledger's history does not match the stored receipt: expected {expected} in transaction {at}, but found \
          {got}"
     )]
     Forked {
-        /// The signature transaction.
+        /// ID of the signature transaction.
         at: TxId,
-        /// Root and node of the kept receipt.
+        /// The root and signing node in the pinned receipt.
         expected: String,
-        /// Root and node in the ledger.
+        /// The root and signing node in the ledger.
         got: String,
     },
 }
 
 impl Continuity {
-    /// Creates the proof for the serialised signature transaction `entry`. `proof` leads from its leaf to the root that
-    /// `signature` signs; it is empty for the last signature of a ledger, which is then `signature` itself.
+    /// Creates the proof for the serialised signature transaction `entry`. `proof` is the Merkle path from the entry's
+    /// leaf to the root that `signature` signs. If `entry` is the ledger's last signature, `proof` is empty and
+    /// `signature` is the entry's own signature.
     ///
     /// # Errors
-    /// The signature lacks its certificate.
+    /// Fails if `signature` has no certificate.
     pub fn new(entry: &[u8], proof: &[Step], signature: &NodeSignature) -> Result<Self> {
         let missing = || LedgerError::malformed("signature certificate", "the field is missing");
         Ok(Self {
@@ -84,12 +86,13 @@ impl Continuity {
         })
     }
 
-    /// Verifies that the ledger of `service` continues the `pinned` receipt: a node of that service signed a ledger with
-    /// the signature transaction that the receipt is based on. The receipt itself must have been verified when it was
-    /// kept.
+    /// Verifies that the ledger of `service` extends the `pinned` receipt, meaning that one of the service's nodes
+    /// signed a ledger that contains the receipt's signature transaction. The receipt itself must have been verified
+    /// when it was pinned.
     ///
     /// # Errors
-    /// [`ContinuityError::Forked`] if the ledger provably has another history; otherwise the first step that fails.
+    /// Returns [`ContinuityError::Forked`] if the ledger provably has a different history. Otherwise, returns the error
+    /// from the first step that fails.
     pub fn verify(&self, pinned: &Receipt, service: &Certificate) -> Result<(), ContinuityError> {
         if self.entry.len() > MAX_ENTRY_BASE64 {
             return Err(LedgerError::TooLarge {
@@ -118,8 +121,8 @@ impl Continuity {
         })
     }
 
-    /// Returns the proof in the form of a receipt for `entry`. No later signature covers the last one, which proves the
-    /// root in itself.
+    /// Converts the proof into a receipt for `entry`. The ledger's last signature is not covered by a later signature,
+    /// so its receipt proves the root that it signed itself.
     fn receipt(&self, entry: &Entry<'_>, signed: &NodeSignature) -> Receipt {
         let is_last = self.proof.is_empty() && self.signature == signed.sig;
         Receipt {
@@ -138,8 +141,8 @@ impl Continuity {
     }
 }
 
-/// Checks that a signature transaction covers the transaction of a receipt: only then does a difference between them show
-/// another history.
+/// Checks that the signature transaction covers the pinned receipt's transaction. Only then does a mismatch between
+/// them prove a fork.
 fn check_covers(entry: &Entry<'_>, pinned: &Receipt) -> Result<(), ContinuityError> {
     let Some(id) = pinned.tx_id().map_err(ContinuityError::Receipt)? else {
         return Ok(());
@@ -160,7 +163,7 @@ fn check_covers(entry: &Entry<'_>, pinned: &Receipt) -> Result<(), ContinuityErr
     Err(LedgerError::malformed("entry", reason).into())
 }
 
-/// Returns the node signature in a signature transaction.
+/// Extracts the node signature from a signature transaction.
 fn signature(entry: &Entry<'_>) -> Result<NodeSignature> {
     let written = entry.public.get(tables::SIGNATURES, &UNIT_KEY).flatten();
     let missing = || LedgerError::malformed("entry", "expected a signature transaction");

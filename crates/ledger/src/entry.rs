@@ -1,5 +1,5 @@
-//! Ledger entries, the serialised transactions, in CCF's format: header, GCM tag and IV, public domain, encrypted
-//! private domain.
+//! Ledger entries, which are serialised transactions in CCF's format. An entry consists of a header, the GCM tag and
+//! IV, the public domain, and the encrypted private domain.
 
 mod decode;
 
@@ -13,46 +13,47 @@ use crate::{
 };
 pub use decode::{Entry, decode, visit};
 
-/// Flag of an entry after which a new chunk starts.
+/// Entry flag indicating that a new chunk starts after this entry.
 pub const FLAG_CHUNK_AFTER: u8 = 0x01;
 
-/// Flag of an entry before which a new chunk starts.
+/// Entry flag indicating that a new chunk starts with this entry.
 pub const FLAG_CHUNK_BEFORE: u8 = 0x02;
 
-/// Size of the header: version, flags, size of the rest.
+/// Size of the entry header, which holds the version, the flags and the size of the rest of the entry.
 pub const HEADER_LEN: usize = 8;
 
-/// Bytes before the public domain: header, tag, IV, length of the public domain.
+/// Number of bytes before the public domain, which are the header, the tag, the IV and the public domain's length.
 const PREFIX_LEN: usize = HEADER_LEN + 16 + 12 + 8;
 
 const VERSION: u8 = 1;
 
 const MAX_SIZE: u64 = (1 << 48) - 1;
 
-/// The top bit of the view in an IV marks a snapshot.
+/// Maximum view number. The top bit of the view field in an IV is reserved for marking snapshots.
 const MAX_VIEW: u64 = (1 << 31) - 1;
 
 const SNAPSHOT_VIEW: u32 = 1 << 31;
 
-/// Bytes of a public domain before its maps: type, version, two digests, max conflict version.
+/// Number of bytes in the public domain before its maps, which are the entry type, the version, two digests and the max
+/// conflict version.
 const PUBLIC_HEADER_LEN: usize = 1 + 8 + 32 + 32 + 8;
 
 const MAPS_AT: usize = PREFIX_LEN + PUBLIC_HEADER_LEN;
 
-/// The first eight bytes of an entry.
+/// An entry's 8-byte header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Header {
-    /// [`FLAG_CHUNK_AFTER`] and [`FLAG_CHUNK_BEFORE`].
+    /// A combination of [`FLAG_CHUNK_AFTER`] and [`FLAG_CHUNK_BEFORE`].
     pub flags: u8,
     /// Number of bytes after the header.
     pub size: u64,
 }
 
 impl Header {
-    /// Parses a header.
+    /// Parses an entry header.
     ///
     /// # Errors
-    /// An unknown version or flag.
+    /// Fails on an unknown version or flag.
     pub fn from_bytes(bytes: [u8; HEADER_LEN]) -> Result<Self> {
         let [version, flags, size @ ..] = bytes;
         if version != VERSION {
@@ -65,10 +66,10 @@ impl Header {
         Ok(Self { flags, size })
     }
 
-    /// Returns the serialised header.
+    /// Serialises the header.
     ///
     /// # Errors
-    /// [`LedgerError::TooLarge`] if the size needs more than 48 bits.
+    /// Returns [`LedgerError::TooLarge`] if the size does not fit in 48 bits.
     pub fn to_bytes(self) -> Result<[u8; HEADER_LEN]> {
         let Self { flags, size } = self;
         if size > MAX_SIZE {
@@ -83,7 +84,7 @@ impl Header {
     }
 }
 
-/// Contents of the public domain in addition to the maps.
+/// The entry type, which determines which digests the public domain contains in addition to the maps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum EntryType {
@@ -95,7 +96,7 @@ pub enum EntryType {
     WriteSetWithClaims = 2,
     /// Maps and a commit evidence digest (legacy).
     WriteSetWithCommitEvidence = 3,
-    /// Maps and both digests: the current format.
+    /// Maps and both digests. This is the current format.
     WriteSetWithCommitEvidenceAndClaims = 4,
 }
 
@@ -130,16 +131,16 @@ impl EntryType {
     }
 }
 
-/// Returns the leaf of a transaction of type 4 in the Merkle tree.
+/// Computes the Merkle leaf of a transaction in the current format (entry type 4).
 #[must_use]
 pub fn leaf(write_set_digest: &Digest, commit_evidence_digest: &Digest, claims_digest: &Digest) -> Digest {
     sha256([*write_set_digest, *commit_evidence_digest, *claims_digest].as_flattened())
 }
 
-/// Splits off the first of several consecutive entries.
+/// Splits concatenated entries into the first entry and the remaining bytes.
 ///
 /// # Errors
-/// A malformed header, or a truncated entry.
+/// Fails if the header is malformed or the entry is truncated.
 pub fn split_first(bytes: &[u8]) -> Result<(&[u8], &[u8])> {
     let header = bytes
         .first_chunk()
@@ -151,7 +152,8 @@ pub fn split_first(bytes: &[u8]) -> Result<(&[u8], &[u8])> {
         .ok_or(LedgerError::Truncated { field: "entry" })
 }
 
-/// Returns the IV of a transaction. It is unique per ledger secret, because a seqno is reused only in a higher view.
+/// Returns a transaction's IV. The IV is unique for each ledger secret, because a seqno is only ever reused in a higher
+/// view.
 fn iv(tx_id: TxId) -> Result<[u8; 12]> {
     let view = u32::try_from(tx_id.view)
         .ok()
@@ -168,7 +170,7 @@ fn iv(tx_id: TxId) -> Result<[u8; 12]> {
     Ok(iv)
 }
 
-/// Returns the IV of a snapshot: its seqno, and only the top bit in place of the view.
+/// Returns a snapshot's IV, which consists of its seqno and a view field with only the top bit set.
 pub(crate) fn snapshot_iv(seqno: u64) -> [u8; 12] {
     let mut iv = [0; 12];
     let bytes = seqno.to_le_bytes().into_iter().chain(SNAPSHOT_VIEW.to_le_bytes());
@@ -178,27 +180,27 @@ pub(crate) fn snapshot_iv(seqno: u64) -> [u8; 12] {
 
 // Serialisation.
 
-/// The parts of an entry.
+/// The inputs for serialising an entry.
 #[derive(Debug, Clone, Copy)]
 pub struct EntryInput<'a> {
-    /// The transaction id.
+    /// The transaction ID.
     pub tx_id: TxId,
-    /// [`FLAG_CHUNK_AFTER`] and [`FLAG_CHUNK_BEFORE`].
+    /// A combination of [`FLAG_CHUNK_AFTER`] and [`FLAG_CHUNK_BEFORE`].
     pub flags: u8,
-    /// Writes of the transaction.
+    /// The transaction's writes.
     pub writes: &'a WriteSet,
-    /// Digest of the application's claims about the transaction; 32 zero bytes for none.
+    /// Digest of the application's claims about the transaction, or 32 zero bytes if there are none.
     pub claims_digest: Digest,
-    /// The ledger secrets, of which the one for the seqno is used.
+    /// The ledger secrets. The entry is encrypted with the secret that covers its seqno.
     pub secrets: &'a LedgerSecrets,
 }
 
-/// A serialised entry with the digests for receipts and the Merkle tree.
+/// A serialised entry, with the digests needed for receipts and the Merkle tree.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sealed {
     /// The serialised entry.
     pub bytes: Vec<u8>,
-    /// Its leaf in the Merkle tree.
+    /// The entry's Merkle leaf.
     pub leaf: Digest,
     /// SHA-256 of `bytes`.
     pub write_set_digest: Digest,
@@ -206,22 +208,22 @@ pub struct Sealed {
     pub commit_evidence_digest: Digest,
 }
 
-/// Serialises an entry of type 4.
+/// Serialises an entry in the current format (entry type 4).
 ///
 /// # Errors
-/// There is no ledger secret for the seqno, or the view or size exceeds the format.
+/// Fails if no ledger secret covers the seqno, or if the view or size exceeds the format's limits.
 pub fn encode(input: EntryInput<'_>) -> Result<Sealed> {
     let secret = input.secrets.require(input.tx_id.seqno)?;
     Domains::from_writes(input.writes).seal(input.tx_id, input.flags, &input.claims_digest, secret)
 }
 
-/// The serialised maps of an entry, before its transaction id is known.
+/// An entry's serialised maps, before its transaction ID is known.
 ///
-/// Serialising needs neither key nor seqno, so it can happen before transactions are ordered. The entry is completed in
-/// the same buffer.
+/// Serialising the maps needs neither a key nor a seqno, so it can happen before transactions are ordered. The entry is
+/// later completed in the same buffer.
 #[derive(Clone)]
 pub struct Domains {
-    /// Space for the fields before the public maps, the public maps, the private maps.
+    /// Reserved space for the entry's leading fields, followed by the public maps and then the private maps.
     bytes: Vec<u8>,
     private_at: usize,
 }
@@ -238,7 +240,7 @@ impl std::fmt::Debug for Domains {
 }
 
 impl Domains {
-    /// Serialises the maps of a write set.
+    /// Serialises the maps in a write set.
     #[must_use]
     pub fn from_writes(writes: &WriteSet) -> Self {
         let len: usize = writes.maps().map(|(name, map)| map_len(name, map)).sum();
@@ -254,13 +256,13 @@ impl Domains {
         Self { bytes, private_at }
     }
 
-    /// Returns the records of the public maps.
+    /// Returns the serialised public maps.
     #[must_use]
     pub fn public(&self) -> &[u8] {
         self.bytes.get(MAPS_AT..self.private_at).unwrap_or_default()
     }
 
-    /// Returns the records of the private maps, not yet encrypted.
+    /// Returns the serialised private maps, which are not yet encrypted.
     #[must_use]
     pub fn private(&self) -> &[u8] {
         self.bytes.get(self.private_at..).unwrap_or_default()
@@ -272,10 +274,10 @@ impl Domains {
         self.bytes.len()
     }
 
-    /// Completes the entry: encrypts the private domain and computes the digests.
+    /// Completes the entry by encrypting the private domain and computing the digests.
     ///
     /// # Errors
-    /// The view or size exceeds the format.
+    /// Fails if the view or size exceeds the format's limits.
     pub fn seal(self, tx_id: TxId, flags: u8, claims: &Digest, secret: &Secret) -> Result<Sealed> {
         let Self { mut bytes, private_at } = self;
         let size = (bytes.len() - HEADER_LEN) as u64;
@@ -315,7 +317,7 @@ fn fill(mut out: &mut [u8], fields: &[&[u8]]) {
     }
 }
 
-/// Returns the size of a map's record.
+/// Returns the serialised size of a map.
 fn map_len(name: &str, map: &MapWrites) -> usize {
     let frame = |len: usize| 8 + len;
     let entries = map
@@ -324,7 +326,8 @@ fn map_len(name: &str, map: &MapWrites) -> usize {
     frame(name.len()) + 4 * 8 + entries.sum::<usize>()
 }
 
-/// Writes name, read version and read count (both always 0), writes and removals; keys ascend.
+/// Serialises a map as its name, its read version and read count (both always 0), its writes and its removals. Keys are
+/// in ascending order.
 fn put_map(out: &mut Vec<u8>, name: &str, map: &MapWrites) {
     put_framed(out, name.as_bytes());
     put_len(out, 0);

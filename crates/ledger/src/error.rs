@@ -3,28 +3,28 @@ use std::fmt;
 use crypto::CryptoError;
 use serde::Deserialize;
 
-/// Result of an operation on a ledger.
+/// Result of a ledger operation.
 pub type Result<T = (), E = LedgerError> = std::result::Result<T, E>;
 
-/// Errors of reading, verifying and writing ledgers.
+/// An error while reading, verifying or writing a ledger.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LedgerError {
-    /// The data ends inside a field.
+    /// The data ends in the middle of a field.
     #[error("unexpected end of data while reading {field}")]
     Truncated {
         /// The truncated field.
         field: &'static str,
     },
-    /// An open chunk ends inside an entry, as after a crash of its writer.
+    /// An open chunk ends in the middle of an entry, for example because its writer crashed.
     #[error("the file ends {bytes} bytes into the entry at offset {offset}")]
     IncompleteTail {
         /// Offset of the entry.
         offset: u64,
-        /// Number of bytes that are present.
+        /// Number of the entry's bytes that are present.
         bytes: u64,
     },
-    /// A transaction differs from the signed one.
+    /// A transaction was modified after it was signed.
     #[error(
         "transaction {seqno} was modified after it was signed: its leaf is {got}, but the signed tree contains \
          {expected}"
@@ -32,80 +32,80 @@ pub enum LedgerError {
     Changed {
         /// Seqno of the transaction.
         seqno: u64,
-        /// Hex of the signed leaf.
+        /// The signed Merkle leaf, hex-encoded.
         expected: String,
-        /// Hex of the leaf of the transaction in the ledger.
+        /// The Merkle leaf computed from the ledger entry, hex-encoded.
         got: String,
     },
     /// A field has an unexpected value.
     #[error("{field} is {got}, expected {expected}")]
     Differs {
-        /// The field.
+        /// Name of the field.
         field: &'static str,
         /// The expected value.
         expected: String,
         /// The actual value.
         got: String,
     },
-    /// A ledger without a single complete transaction.
+    /// The ledger does not contain a single complete transaction.
     #[error(
         "the file has only {bytes} bytes after its header and no complete transaction. Either this is not a ledger, \
          or the node has not written a transaction yet"
     )]
     NoTransaction {
-        /// Bytes that could be the beginning of a transaction.
+        /// Number of bytes after the header, which could be the start of a transaction.
         bytes: u64,
     },
     /// A field cannot be parsed.
     #[error("{}", malformed_text(field, reason))]
     Malformed {
-        /// The field, or the table of the record.
+        /// Name of the field, or of the table that contains the malformed record.
         field: &'static str,
-        /// The reason.
+        /// Why parsing failed.
         reason: String,
     },
-    /// A value exceeds the format.
+    /// A value exceeds the format's limit.
     #[error("{field} is {value}, which exceeds the format's limit of {max}")]
     TooLarge {
-        /// The field.
+        /// Name of the field.
         field: &'static str,
-        /// The value.
+        /// The value that is too large.
         value: u64,
-        /// The maximum.
+        /// The maximum allowed value.
         max: u64,
     },
-    /// There is no ledger secret for this seqno.
+    /// No ledger secret covers the seqno.
     #[error("no ledger secret covers seqno {seqno}, because the oldest available secret starts at a later seqno")]
     NoSecret {
-        /// The seqno.
+        /// The seqno for which a secret was needed.
         seqno: u64,
     },
-    /// A record in the chain of ledger secrets introduces an unknown secret, or does not lead to the previous one.
+    /// A record in the ledger secret chain introduces an unknown secret, or fails to decrypt to the previous secret.
     #[error(
         "the ledger secret that starts at seqno {version} is unknown, or it failed to decrypt the previous ledger \
          secret"
     )]
     UnknownSecret {
-        /// The first seqno under the secret.
+        /// The first seqno that the secret covers.
         version: u64,
     },
-    /// A leaf or a range is outside the tree.
+    /// A leaf or range lies outside the Merkle tree.
     #[error("leaf {index} is out of range: the Merkle tree has {size} leaves, and the first available leaf is {first}")]
     NoLeaf {
-        /// The requested leaf.
+        /// Index of the requested leaf.
         index: u64,
-        /// The first leaf that the tree still holds.
+        /// Index of the first leaf that the tree still holds.
         first: u64,
-        /// The requested size.
+        /// The requested tree size.
         size: u64,
     },
-    /// Too few shares, shares of different secrets, or a threshold that cannot be met.
+    /// There are too few recovery shares, the shares belong to different secrets, or the threshold cannot be met.
     #[error("recovery shares: {reason}")]
     Shares {
-        /// The reason.
+        /// What is wrong with the shares.
         reason: String,
     },
-    /// Invalid key, certificate, signature or ciphertext.
+    /// A key, certificate, signature or ciphertext is invalid.
     #[error(transparent)]
     Crypto(#[from] CryptoError),
     /// A file could not be written.
@@ -114,31 +114,32 @@ pub enum LedgerError {
     /// A file could not be read.
     #[error("{file}: {source}")]
     Io {
-        /// The file.
+        /// Name of the file.
         file: String,
-        /// The error of the operating system.
+        /// The operating system's error.
         source: std::io::Error,
     },
-    /// A fault at a known position of a file.
+    /// An error at a known position in a file.
     #[error("{file}, seqno {seqno}, offset {offset}: {source}")]
     At {
-        /// The file.
+        /// Name of the file.
         file: String,
         /// Seqno of the entry.
         seqno: u64,
         /// Offset of the entry in the file.
         offset: u64,
-        /// The fault.
+        /// The underlying error.
         source: Box<LedgerError>,
     },
 }
 
-/// Parses the JSON of a record in a table.
+/// Parses a JSON record from `table`.
 pub(crate) fn parse_record<'a, T: Deserialize<'a>>(table: &'static str, json: &'a [u8]) -> Result<T> {
     serde_json::from_slice(json).map_err(|why| LedgerError::malformed(table, why))
 }
 
-/// A record of a table is named by its table, any other field by itself.
+/// Formats a [`LedgerError::Malformed`] message. If `field` is a public table, the message refers to a record in that
+/// table.
 fn malformed_text(field: &str, reason: &str) -> String {
     if field.starts_with("public:") {
         return format!("invalid record in {field}: {reason}");
@@ -162,7 +163,7 @@ impl LedgerError {
         }
     }
 
-    /// Adds the position of the fault, unless the error names its file already.
+    /// Attaches the file position to the error, unless the error already identifies its file.
     pub(crate) fn at(self, file: impl fmt::Display, seqno: u64, offset: u64) -> Self {
         match self {
             Self::Io { .. } | Self::Disk(_) | Self::At { .. } => self,

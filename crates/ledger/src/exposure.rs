@@ -1,5 +1,5 @@
-//! Search for private keys in the public tables of a ledger, which are readable without a ledger secret. Services
-//! reject such records today; ledgers of earlier versions and of CCF may contain some.
+//! Searches for private keys in a ledger's public tables, which anyone can read without a ledger secret. Current
+//! services reject such records, but ledgers written by older versions or by CCF may contain them.
 
 use std::{
     num::NonZeroUsize,
@@ -25,20 +25,21 @@ const MAX_THREADS: usize = 16;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ExposedRecord {
-    /// The transaction that wrote it.
+    /// The transaction that wrote the record.
     pub tx_id: TxId,
-    /// The table.
+    /// The table that contains the record.
     pub table: String,
-    /// The key of the record.
+    /// The record's key.
     pub key: Shown,
-    /// Location of the private key in the record, and its format.
+    /// The private key's format and its location within the record.
     pub found: ExposedKey,
 }
 
-/// Returns the private keys in the public tables of a ledger, in ledger order. Nothing is verified.
+/// Returns the records in a ledger's public tables that contain private keys, in ledger order. The ledger is not
+/// verified.
 ///
 /// # Errors
-/// The files cannot be read, or are not a ledger.
+/// Fails if the files cannot be read or do not form a ledger.
 pub fn private_keys(directory: &Path, selection: Selection) -> Result<Vec<ExposedRecord>> {
     let chunks = files::chunks(directory, selection)?;
     let threads = thread::available_parallelism()

@@ -1,4 +1,4 @@
-//! Read access to ledger directories, the only file system access of this crate.
+//! Read-only access to ledger directories. This is the only module in the crate that accesses the file system directly.
 
 use std::{
     fs::{self, File},
@@ -12,10 +12,10 @@ use crate::{
     snapshot::{Snapshot, SnapshotName},
 };
 
-/// Returns the chunks of the ledger in a directory, in order. [Stray files](strays) are ignored.
+/// Returns the ledger's chunks in `directory`, in order. [Stray files](strays) are ignored.
 ///
 /// # Errors
-/// The directory cannot be read, or its files do not make up a ledger ([`sequence`]).
+/// Fails if the directory cannot be read or its files do not form a ledger ([`sequence`]).
 pub fn chunks(directory: &Path, selection: Selection) -> Result<Vec<ChunkName>> {
     let names = names(directory)?;
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
@@ -23,10 +23,11 @@ pub fn chunks(directory: &Path, selection: Selection) -> Result<Vec<ChunkName>> 
     sequence(names.into_iter().filter(|name| !others.contains(name)), selection)
 }
 
-/// Checks that a directory contains chunk files.
+/// Checks that `directory` contains chunk files.
 ///
 /// # Errors
-/// [`LedgerError::Io`], which suggests the subdirectory `ledger` if that one contains chunk files.
+/// Returns [`LedgerError::Io`] if it does not. If the `ledger` subdirectory contains chunk files, the message suggests
+/// that subdirectory.
 pub fn check_ledger(directory: &Path) -> Result {
     if !is_ledger(directory)? {
         let below = directory.join("ledger");
@@ -52,10 +53,10 @@ fn is_ledger(directory: &Path) -> Result<bool> {
         .any(|name| ChunkName::is_chunk(name) && !others.contains(&name.as_str())))
 }
 
-/// Returns the names in a ledger directory that belong neither to chunk files nor to snapshots, sorted.
+/// Returns the sorted names of the files in a ledger directory that are neither chunks nor snapshots.
 ///
 /// # Errors
-/// The directory cannot be read.
+/// Fails if the directory cannot be read.
 pub fn others(directory: &Path) -> Result<Vec<String>> {
     let names = names(directory)?;
     let strays = strays(&names.iter().map(String::as_str).collect::<Vec<_>>());
@@ -69,10 +70,10 @@ pub fn others(directory: &Path) -> Result<Vec<String>> {
     Ok(others)
 }
 
-/// Returns the names of all files in a directory. Names that are not UTF-8 are omitted, since no ledger file has one.
+/// Returns the names of all files in a directory. Non-UTF-8 names are omitted, because no ledger file has such a name.
 ///
 /// # Errors
-/// The directory cannot be read.
+/// Fails if the directory cannot be read.
 pub fn names(directory: &Path) -> Result<Vec<String>> {
     let io = |error| LedgerError::io(directory.display(), error);
     let mut names = Vec::new();
@@ -85,7 +86,7 @@ pub fn names(directory: &Path) -> Result<Vec<String>> {
 /// Returns the snapshots in a directory, oldest first. Files with malformed names are ignored.
 ///
 /// # Errors
-/// The directory cannot be read.
+/// Fails if the directory cannot be read.
 pub fn snapshots(directory: &Path) -> Result<Vec<SnapshotName>> {
     let names = names(directory)?;
     let names = names.iter().filter(|name| SnapshotName::is_snapshot(name));
@@ -94,19 +95,20 @@ pub fn snapshots(directory: &Path) -> Result<Vec<SnapshotName>> {
     Ok(snapshots)
 }
 
-/// Reads and checks a snapshot file of a directory.
+/// Reads and checks the snapshot file `name` in `directory`.
 ///
 /// # Errors
-/// The file cannot be read, or is malformed ([`Snapshot::read`]).
+/// Fails if the file cannot be read or is malformed ([`Snapshot::read`]).
 pub fn read_snapshot(directory: &Path, name: SnapshotName) -> Result<Snapshot> {
     let file = File::open(directory.join(name.to_string())).map_err(|error| LedgerError::io(name, error))?;
     Snapshot::read(name, file)
 }
 
-/// Opens a chunk file of a directory. A running node renames the last one when it is complete: then it is read under its new name.
+/// Opens the chunk file `name` in `directory`. A running node renames its last chunk on completion, in which case the
+/// chunk is opened under its new name.
 ///
 /// # Errors
-/// The file cannot be read, or is malformed.
+/// Fails if the file cannot be read or is malformed.
 pub fn open(directory: &Path, name: ChunkName) -> Result<ChunkReader<File>> {
     let open = |name: ChunkName| File::open(directory.join(name.to_string()));
     match open(name) {
@@ -118,7 +120,7 @@ pub fn open(directory: &Path, name: ChunkName) -> Result<ChunkReader<File>> {
     }
 }
 
-/// Returns the present name of a chunk that was being written, or was not committed yet.
+/// Returns the committed name of a chunk that was still open or uncommitted when it was listed as `earlier`.
 fn renamed(directory: &Path, earlier: ChunkName) -> Result<Option<ChunkName>> {
     let names = names(directory)?;
     let is_it = |name: &ChunkName| {

@@ -1,12 +1,13 @@
-//! Ledgers in the format of CCF (the Confidential Consortium Framework): entries, Merkle tree, signatures, receipts,
-//! chunk files, snapshots, verification. CCF's tools read these ledgers, and this crate reads CCF's.
+//! Ledgers in the format of the Confidential Consortium Framework (CCF), including entries, the Merkle tree,
+//! signatures, receipts, chunk files, snapshots and verification. CCF's tools can read these ledgers, and this crate
+//! can read CCF's.
 //!
-//! Writing: [`entry::Domains`] serialises a write set, `seal` completes the entry and its leaf, [`merkle::Tree`] takes
-//! the leaf, [`signature`] signs the root, [`chunk::ChunkWriter`] writes the file. Reading: [`chunk::ChunkReader`],
-//! [`entry::decode`], [`verify::Validator`].
+//! To write a ledger, serialise a write set with [`entry::Domains`] and call `seal` to complete the entry and its leaf.
+//! Append the leaf to a [`merkle::Tree`], sign the root with [`signature`], and write the file with
+//! [`chunk::ChunkWriter`]. To read a ledger, use [`chunk::ChunkReader`], [`entry::decode`] and [`verify::Validator`].
 //!
-//! Invariant: no clock, no randomness, no sockets. Keys, times and random bytes are arguments. Files are read through
-//! `std::io` traits and written through [`disk::Disk`]; only [`files`] opens files, and only for reading.
+//! This crate uses no clock, randomness or sockets. Keys, times and random bytes are passed in as arguments. Files are
+//! read through `std::io` traits and written through [`disk::Disk`]. Only [`files`] opens files, and only for reading.
 
 #![warn(missing_docs)]
 

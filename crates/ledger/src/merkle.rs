@@ -1,11 +1,11 @@
-//! The Merkle tree over all transactions, as in CCF: leaf 0 is 32 zero bytes, leaf i is transaction i, a node is
-//! SHA-256 of its two children, and an odd last node moves up unchanged.
+//! The Merkle tree over all transactions, as in CCF. Leaf 0 is 32 zero bytes, and leaf i belongs to transaction i. Each
+//! inner node is the SHA-256 hash of its two children, and an unpaired last node moves up a level unchanged.
 
 use crypto::{Digest, sha256};
 
 use crate::{LedgerError, Result};
 
-/// One step from a leaf to the root: the sibling, and its side.
+/// One step in a Merkle proof, giving the sibling's hash and which side it is on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
     /// The sibling is the left child.
@@ -14,7 +14,7 @@ pub enum Step {
     Right(Digest),
 }
 
-/// Computes the root from a leaf and its proof.
+/// Computes the Merkle root from a leaf and its proof.
 #[must_use]
 pub fn root_from_proof(leaf: Digest, proof: &[Step]) -> Digest {
     proof.iter().fold(leaf, |node, step| match step {
@@ -30,13 +30,14 @@ pub fn fold(leaf: Digest, proof: &[Step]) -> Digest {
     root_from_proof(leaf, proof)
 }
 
-/// An append-only tree that returns proofs and roots for any leaf and any previous size.
+/// An append-only Merkle tree that can produce proofs and roots for any leaf and any previous size.
 ///
-/// It holds the hashes of all complete subtrees, 64 bytes per leaf. A tree that was parsed from a signature transaction
-/// starts at a later leaf: earlier ones are represented by the hashes of a few subtrees, and have no proofs.
+/// The tree stores the hashes of all complete subtrees, which takes 64 bytes per leaf. A tree parsed from a signature
+/// transaction starts at a later leaf. The preceding leaves are represented only by a few subtree hashes, so they
+/// cannot be proven.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tree {
-    /// Level `k` holds the complete subtrees of 2^k leaves.
+    /// Level `k` holds the roots of the complete subtrees with 2^k leaves.
     levels: Vec<TreeLevel>,
     first: u64,
     size: u64,
@@ -66,7 +67,7 @@ impl Default for Tree {
 }
 
 impl Tree {
-    /// Creates the tree before the first transaction, which has leaf 0 only.
+    /// Creates the tree for an empty ledger, which contains only leaf 0.
     #[must_use]
     pub fn new() -> Self {
         let mut tree = Self {
@@ -84,20 +85,20 @@ impl Tree {
         self.size
     }
 
-    /// Returns the first leaf with a proof; 0 unless the tree was parsed from a signature transaction or
-    /// [flushed](Self::forget).
+    /// Returns the index of the first leaf that can be proven. This is 0 unless the tree was parsed from a signature
+    /// transaction or [flushed](Self::forget).
     #[must_use]
     pub fn first(&self) -> u64 {
         self.first
     }
 
-    /// Returns the leaf of a transaction, if the tree holds it.
+    /// Returns the leaf at `index`, if the tree still holds it.
     #[must_use]
     pub fn leaf(&self, index: u64) -> Option<&Digest> {
         self.levels.first().filter(|_| index >= self.first)?.get(index)
     }
 
-    /// Appends the leaf of the next transaction.
+    /// Appends the next transaction's leaf.
     pub fn append(&mut self, leaf: Digest) {
         let mut node = leaf;
         for k in 0.. {
@@ -115,10 +116,10 @@ impl Tree {
         self.size += 1;
     }
 
-    /// Removes all leaves from `size` on, which were not committed.
+    /// Removes all leaves from index `size` onwards, to discard uncommitted transactions.
     ///
     /// # Errors
-    /// `size` exceeds the tree or does not include its first leaf.
+    /// Fails if `size` exceeds the tree's size or would exclude its first retained leaf.
     pub fn truncate(&mut self, size: u64) -> Result {
         self.check_size(size)?;
         for (k, level) in (0u32..).zip(&mut self.levels) {
@@ -129,8 +130,9 @@ impl Tree {
         Ok(())
     }
 
-    /// Flushes the leaves below `before`, as in a tree that was parsed from a signature transaction: only the subtrees
-    /// that the root needs remain. Has no effect unless `before` is a later leaf of the tree.
+    /// Flushes the leaves below index `before`, retaining only the subtree hashes needed to compute the root, as in a
+    /// tree parsed from a signature transaction. Has no effect unless `before` lies within the tree and after its first
+    /// retained leaf.
     pub fn forget(&mut self, before: u64) {
         if before <= self.first || before >= self.size {
             return;
@@ -152,19 +154,20 @@ impl Tree {
         self.partial(self.size, 64).unwrap_or_default()
     }
 
-    /// Returns the root over the first `size` leaves, which the signature transaction with that seqno signs.
+    /// Returns the root over the first `size` leaves, which is the root signed by the signature transaction at seqno
+    /// `size`.
     ///
     /// # Errors
-    /// `size` exceeds the tree or does not include its first leaf.
+    /// Fails if `size` exceeds the tree's size or excludes its first retained leaf.
     pub fn root_at(&self, size: u64) -> Result<Digest> {
         self.check_size(size)?;
         self.partial(size, 64).ok_or_else(|| self.no_leaf(size, size))
     }
 
-    /// Returns the proof of leaf `index` in the tree over the first `size` leaves.
+    /// Returns the proof for leaf `index` in the tree over the first `size` leaves.
     ///
     /// # Errors
-    /// The leaf is not below `size`, or the tree does not hold it.
+    /// Fails if `index` is not below `size`, or if the tree does not hold that leaf.
     pub fn proof(&self, index: u64, size: u64) -> Result<Vec<Step>> {
         self.check_size(size)?;
         if index < self.first || index >= size {
@@ -191,7 +194,8 @@ impl Tree {
         Ok(steps)
     }
 
-    /// Returns a node of the tree over the first `size` leaves; the last one of a level may be incomplete.
+    /// Returns a node in the tree over the first `size` leaves. The last node on a level may cover an incomplete
+    /// subtree.
     fn node(&self, level: u32, index: u64, size: u64) -> Option<Digest> {
         if index < size >> level {
             return self.complete(level, index);
@@ -203,8 +207,8 @@ impl Tree {
         self.levels.get(level as usize)?.get(index).copied()
     }
 
-    /// Returns the node over the last leaves of the first `size`, as many as the low `bits` bits of `size` state. It
-    /// joins, from the right, the complete subtrees that these bits stand for.
+    /// Returns the node that covers the last `size % 2^bits` of the first `size` leaves. Each set bit among the low
+    /// `bits` bits of `size` corresponds to a complete subtree, and these subtrees are joined from right to left.
     fn partial(&self, size: u64, bits: u32) -> Option<Digest> {
         let mut node: Option<Digest> = None;
         for k in (0..bits.min(u64::BITS - size.leading_zeros())).filter(|k| size >> k & 1 == 1) {
@@ -236,11 +240,12 @@ fn join(left: &Digest, right: &Digest) -> Digest {
 }
 
 impl Tree {
-    /// Serialises the tree over the first `size` leaves in CCF's format: the leaves from `flushed` on, and for the
-    /// earlier ones the subtrees to the left of the path to that leaf, deepest first. Integers are big-endian.
+    /// Serialises the tree over the first `size` leaves in CCF's format. The output contains the leaves from index
+    /// `flushed` onwards. The preceding leaves are represented by the subtrees to the left of the path to leaf
+    /// `flushed`, deepest first. Integers are big-endian.
     ///
     /// # Errors
-    /// `flushed` or `size` is outside the tree.
+    /// Fails if `flushed` or `size` is outside the tree.
     pub fn serialise(&self, flushed: u64, size: u64) -> Result<Vec<u8>> {
         self.check_size(size)?;
         if flushed < self.first || flushed >= size {
@@ -260,16 +265,17 @@ impl Tree {
         Ok(out)
     }
 
-    /// Returns the first leaf of a tree in CCF's format.
+    /// Returns the index of the first leaf in a tree serialised in CCF's format.
     pub(crate) fn serialised_first(bytes: &[u8]) -> Result<u64> {
         let (_, rest) = take_u64(bytes)?;
         Ok(take_u64(rest)?.0)
     }
 
-    /// Parses a tree in CCF's format. It can be extended, and proves the leaves from the flushed index on.
+    /// Parses a tree in CCF's format. The parsed tree can be extended, and can prove leaves from the flushed index
+    /// onwards.
     ///
     /// # Errors
-    /// A length that does not match the two counts, or no leaves.
+    /// Fails if the data length does not match the leaf count and flushed index, or if there are no leaves.
     pub fn parse(bytes: &[u8]) -> Result<Self> {
         let (count, rest) = take_u64(bytes)?;
         let (flushed, rest) = take_u64(rest)?;
@@ -296,7 +302,7 @@ impl Tree {
         Ok(tree)
     }
 
-    /// Creates a tree whose first `flushed` leaves are represented by their subtrees only.
+    /// Creates a tree whose first `flushed` leaves are represented only by their subtree hashes.
     fn flushed<'a>(flushed: u64, peaks: impl Iterator<Item = (u32, &'a Digest)>) -> Self {
         let depth = u64::BITS - flushed.leading_zeros();
         let mut levels: Vec<TreeLevel> = (0..depth)

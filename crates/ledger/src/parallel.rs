@@ -1,15 +1,15 @@
-//! Work on all processors.
+//! Parallel map over all CPUs.
 
 use std::thread;
 
-/// Maximum number of threads. Above it, the thread that processes the results in order is the bottleneck.
+/// Maximum number of threads. Beyond this, the thread that processes the results in order becomes the bottleneck.
 const MAX_THREADS: usize = 16;
 
-/// Applies `each` to all items, on as many threads as there are processors and at least `min_share` items on each. The
-/// results keep their order.
+/// Applies `each` to all items in parallel and returns the results in order. Uses up to one thread per CPU, and splits
+/// the items into shares of at least `min_share`.
 ///
 /// # Panics
-/// If `each` does.
+/// Panics if `each` panics.
 pub fn in_parallel<'i, T: Sync, R: Send>(items: &'i [T], min_share: usize, each: impl Fn(&'i T) -> R + Sync) -> Vec<R> {
     let threads = thread::available_parallelism().map_or(1, usize::from).min(MAX_THREADS);
     let mut shares = items.chunks(items.len().div_ceil(threads).max(min_share).max(1));

@@ -1,4 +1,4 @@
-//! Receipts as in CCF: proofs that a transaction is in the ledger, verifiable with the service certificate alone.
+//! CCF receipts, which prove that a transaction is in the ledger and can be verified with only the service certificate.
 
 mod cose;
 
@@ -18,47 +18,48 @@ use crate::{
     signature::{NodeSignature, digest},
 };
 
-/// Maximum length of a proof: a path in a tree of 2^64 leaves.
+/// Maximum number of steps in a proof, which corresponds to a tree with 2^64 leaves.
 const MAX_PROOF: usize = 64;
-/// Maximum number of service identities between the signature and the current service.
+/// Maximum number of service identities between the identity that signed a receipt and the current service.
 const MAX_ENDORSEMENTS: usize = 1024;
 
-/// A receipt in the JSON format of CCF nodes, with keys in alphabetical order.
+/// A receipt in the JSON format that CCF nodes use, with keys in alphabetical order.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receipt {
-    /// PEM certificate of the signing node.
+    /// The signing node's PEM certificate.
     pub cert: String,
-    /// Hex of the root; only in the receipt of a signature transaction, which has no leaf components.
+    /// The hex-encoded root. Only present in the receipt of a signature transaction, which has no leaf components.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leaf: Option<String>,
-    /// The inputs of the leaf.
+    /// The inputs from which the Merkle leaf is computed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leaf_components: Option<LeafComponents>,
-    /// Id of the signing node.
+    /// The signing node's ID.
     pub node_id: String,
-    /// The path from the leaf to the root.
+    /// The Merkle path from the leaf to the root.
     pub proof: Vec<ProofStep>,
-    /// PEM certificates that endorse each earlier service identity with a later one; absent if the current service
-    /// signed.
+    /// PEM certificates in which each previous service identity is endorsed by a later identity. Absent if the receipt
+    /// was signed under the current identity.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub service_endorsements: Vec<String>,
-    /// Base64 of the node's DER signature over the root.
+    /// The node's DER signature over the root, Base64-encoded.
     pub signature: String,
 }
 
-/// The inputs of a leaf.
+/// The inputs from which a Merkle leaf is computed, as they appear in a JSON receipt.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeafComponents {
-    /// Hex digest of the application's claims; zeros for none. Absent in old transactions without claims.
+    /// Hex-encoded digest of the application's claims, or zeros if there are none. Absent for legacy transactions that
+    /// have no claims digest.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub claims_digest: Option<String>,
-    /// `ce:<view>.<seqno>:<hex nonce>`.
+    /// The commit evidence, in the form `ce:<view>.<seqno>:<hex nonce>`.
     pub commit_evidence: String,
-    /// Hex SHA-256 of the entry.
+    /// Hex-encoded SHA-256 digest of the ledger entry.
     pub write_set_digest: String,
 }
 
-/// A sibling on the path, in hex.
+/// One step in a receipt's Merkle path, with the sibling's hex-encoded hash.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ProofStep {
@@ -77,19 +78,20 @@ impl From<&Step> for ProofStep {
     }
 }
 
-/// The inputs of a leaf, decoded.
+/// The decoded inputs from which a Merkle leaf is computed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Components {
-    /// SHA-256 of the entry.
+    /// SHA-256 digest of the ledger entry.
     pub write_set_digest: Digest,
-    /// Text that only a node of the service can compute ([`Secret::commit_evidence`](crate::secrets::Secret)).
+    /// The commit evidence string, which only the service's nodes can compute
+    /// ([`Secret::commit_evidence`](crate::secrets::Secret)).
     pub commit_evidence: String,
-    /// Digest of the application's claims; `None` for an old transaction without claims.
+    /// Digest of the application's claims, or `None` for a legacy transaction that has no claims digest.
     pub claims_digest: Option<Digest>,
 }
 
 impl Components {
-    /// Returns the leaf in the Merkle tree.
+    /// Computes the Merkle leaf from these components.
     #[must_use]
     pub fn leaf(&self) -> Digest {
         let evidence = sha256(self.commit_evidence.as_bytes());
@@ -101,10 +103,12 @@ impl Components {
 }
 
 impl Receipt {
-    /// Creates the receipt of transaction `seqno`, which `signature` covers. `tree` must contain both.
+    /// Creates the receipt for transaction `seqno`, which `signature` must cover. `tree` must contain both the
+    /// transaction and the signature.
     ///
     /// # Errors
-    /// The signature does not cover the transaction or lacks its certificate, or the components do not match the tree.
+    /// Fails if the signature does not cover the transaction or has no certificate, or if `components` does not match
+    /// the tree.
     pub fn of_transaction(
         seqno: u64,
         components: &Components,
@@ -136,10 +140,10 @@ impl Receipt {
         })
     }
 
-    /// Creates the receipt of a signature transaction: the root that it signed.
+    /// Creates the receipt for a signature transaction, which contains the root that the transaction signed.
     ///
     /// # Errors
-    /// The signature lacks its certificate.
+    /// Fails if the signature has no certificate.
     pub fn of_signature(signature: &NodeSignature, service_endorsements: Vec<String>) -> Result<Self> {
         let missing = || LedgerError::malformed("signature certificate", "the field is missing");
         Ok(Self {
@@ -153,18 +157,18 @@ impl Receipt {
         })
     }
 
-    /// Returns the transaction of the receipt; `None` for a signature transaction.
+    /// Returns the ID of the transaction that this receipt proves, or `None` for a signature transaction.
     ///
     /// # Errors
-    /// A malformed field.
+    /// Fails if a field is malformed.
     pub(crate) fn tx_id(&self) -> Result<Option<TxId>> {
         Ok(self.leaf()?.1)
     }
 
-    /// Computes the root from leaf and proof.
+    /// Computes the Merkle root from the leaf and the proof.
     ///
     /// # Errors
-    /// A malformed field.
+    /// Fails if a field is malformed.
     pub(crate) fn root(&self) -> Result<Digest> {
         Ok(root_from_proof(self.leaf()?.0, &self.steps()?))
     }
@@ -177,10 +181,10 @@ impl Receipt {
         self.proof.iter().map(step).collect()
     }
 
-    /// Returns the inputs of the leaf; `None` in the receipt of a signature transaction.
+    /// Returns the decoded leaf components, or `None` for the receipt of a signature transaction.
     ///
     /// # Errors
-    /// A malformed field.
+    /// Fails if a field is malformed.
     pub fn components(&self) -> Result<Option<Components>> {
         let Some(parts) = &self.leaf_components else {
             return Ok(None);
@@ -197,7 +201,7 @@ impl Receipt {
         }))
     }
 
-    /// Returns the leaf, the transaction in the commit evidence, and the claims digest.
+    /// Returns the Merkle leaf, the transaction ID from the commit evidence, and the claims digest.
     fn leaf(&self) -> Result<(Digest, Option<TxId>, Option<Digest>)> {
         match (&self.leaf, self.components()?) {
             (Some(leaf), None) => Ok((digest("leaf", leaf)?, None, None)),
@@ -210,7 +214,7 @@ impl Receipt {
     }
 }
 
-/// Parses the transaction id in `ce:<view>.<seqno>:<nonce>`.
+/// Parses the transaction ID from commit evidence of the form `ce:<view>.<seqno>:<nonce>`.
 fn evidence_tx_id(evidence: &str) -> Result<TxId> {
     let id = evidence
         .strip_prefix("ce:")
@@ -225,39 +229,39 @@ fn evidence_tx_id(evidence: &str) -> Result<TxId> {
     }
 }
 
-/// The content of a verified receipt.
+/// The contents of a verified receipt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Verified {
-    /// The transaction; `None` for the receipt of a signature transaction, which does not name it.
+    /// The transaction ID, or `None` for the receipt of a signature transaction, which does not include the ID.
     pub tx_id: Option<TxId>,
     /// The signed Merkle root.
     pub root: Digest,
     /// Digest of the application's claims, if any.
     pub claims_digest: Option<Digest>,
-    /// The signing node.
+    /// The signing node's ID.
     pub node_id: String,
 }
 
-/// Why a receipt is not valid, by step of the verification.
+/// Reason why a receipt is invalid, with one variant per verification step.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReceiptError {
     /// A field cannot be parsed.
     #[error("cannot read the receipt: {0}")]
     Malformed(LedgerError),
-    /// The node's certificate cannot be parsed, or does not match the node id in the receipt.
+    /// The node certificate cannot be parsed, or does not match the node ID in the receipt.
     #[error("invalid certificate for the signing node: {0}")]
     NodeCertificate(LedgerError),
-    /// The node's signature is not over the computed root.
+    /// The node's signature does not match the computed root.
     #[error(
         "the node's signature does not match the root {root} computed from the leaf and proof. Either the receipt \
          was modified, or it belongs to a different transaction"
     )]
     Signature {
-        /// Hex of the computed root.
+        /// The computed root, hex-encoded.
         root: String,
     },
-    /// A malformed COSE receipt, or one that the service did not sign.
+    /// The COSE receipt is malformed or was not signed by the service.
     #[error("{0}")]
     Cose(LedgerError),
     /// The transaction content in the file does not match the receipt.
@@ -266,28 +270,29 @@ pub enum ReceiptError {
     /// A service endorsement cannot be parsed.
     #[error("service endorsement {index}: {source}")]
     Endorsement {
-        /// Its index in the list, from 0.
+        /// The endorsement's zero-based index in the list.
         index: usize,
-        /// The reason.
+        /// Why parsing failed.
         source: CryptoError,
     },
-    /// A certificate of the chain was not issued by the next one.
+    /// A certificate in the chain was not issued by the next certificate.
     #[error("{issued} was not issued by {issuer}: {source}")]
     Chain {
-        /// The issued certificate.
+        /// Description of the certificate that failed verification.
         issued: String,
-        /// The expected issuer.
+        /// Description of the expected issuer.
         issuer: String,
-        /// The reason.
+        /// Why verification failed.
         source: CryptoError,
     },
 }
 
-/// The last issuer in the chain of a receipt.
+/// How errors refer to the final issuer in a receipt's certificate chain.
 const SERVICE: &str = "the service";
 
 impl ReceiptError {
-    /// Whether the receipt is consistent in itself, and only the given certificate is not that of its service.
+    /// Returns whether the receipt is internally consistent but was issued by a different service than the given
+    /// certificate identifies.
     #[must_use]
     pub fn is_of_other_service(&self) -> bool {
         match self {
@@ -298,12 +303,14 @@ impl ReceiptError {
     }
 }
 
-/// Verifies a receipt with the certificate of the service: leaf, path to the root, signature of the node, and the chain
-/// from the node's certificate through the endorsements to the service, or to an earlier identity of it, if that is given.
-/// Validity dates are not checked, since ledgers outlive certificates.
+/// Verifies a receipt against the service certificate.
+///
+/// This checks the leaf, the Merkle path to the root, the node's signature, and the chain from the node certificate
+/// through the endorsements to `service`. `service` may also be a previous identity of the service. Validity dates are
+/// not checked, because ledgers outlive certificates.
 ///
 /// # Errors
-/// The first step that fails.
+/// Returns the error from the first step that fails.
 pub fn verify(receipt: &Receipt, service: &Certificate) -> Result<Verified, ReceiptError> {
     check_bounds(receipt).map_err(ReceiptError::Malformed)?;
     let (leaf, tx_id, claims_digest) = receipt.leaf().map_err(ReceiptError::Malformed)?;

@@ -1,4 +1,5 @@
-//! Ledger secrets, which encrypt private domains and determine commit evidence.
+//! Ledger secrets, the keys that encrypt the private part of each transaction and from which commit evidence is
+//! derived.
 
 mod history;
 
@@ -14,10 +15,11 @@ use crate::{LedgerError, Result, error::parse_record, tables};
 #[expect(deprecated, reason = "the old name stays available")]
 pub use history::{HistoricalSecret, PreviousSecret, check_chain, decrypt_chain, unwind};
 
-/// Label in the derivation of commit secrets. CCF's source has a longer label, of which eight bytes are used.
+/// HMAC label for deriving the commit nonce key. CCF's source declares a longer label but uses only its first eight
+/// bytes.
 const COMMIT_LABEL: &[u8] = b"Commit S";
 
-/// A ledger secret: the key of the private domains from seqno `version` on, until the next secret applies.
+/// A ledger secret: the key that encrypts private domains from seqno `version` until the next secret takes effect.
 #[derive(Debug, Clone)]
 pub struct Secret {
     version: u64,
@@ -25,7 +27,7 @@ pub struct Secret {
     commit_nonce_key: CommitKey,
 }
 
-/// A separate type, so that `Debug` of a [`Secret`] does not print it.
+/// Wraps the commit nonce key so that the `Debug` output of [`Secret`] does not reveal it.
 #[derive(Clone)]
 struct CommitKey(Digest);
 
@@ -42,7 +44,7 @@ impl Drop for CommitKey {
 }
 
 impl Secret {
-    /// Creates the secret that applies from seqno `version` on.
+    /// Creates a secret that takes effect at seqno `version`.
     #[must_use]
     pub fn new(version: u64, key: AesKey) -> Self {
         let commit_nonce_key = CommitKey(hmac_sha256(key.as_bytes(), COMMIT_LABEL));
@@ -59,26 +61,28 @@ impl Secret {
         self.version
     }
 
-    /// Returns the key.
+    /// Returns the AES key that encrypts private domains.
     #[must_use]
     pub fn key(&self) -> &AesKey {
         &self.key
     }
 
-    /// Returns the derived key of the nonces in commit evidence.
+    /// Returns the derived key that generates the nonces in commit evidence.
     #[must_use]
     pub fn commit_nonce_key(&self) -> &Digest {
         &self.commit_nonce_key.0
     }
 
-    /// Returns the commit evidence of a transaction, `ce:<view>.<seqno>:<hex nonce>`. Its digest is in the entry, and
-    /// its disclosure in a receipt proves that the transaction is committed.
+    /// Returns a transaction's commit evidence, `ce:<view>.<seqno>:<hex nonce>`.
+    ///
+    /// The ledger entry contains only the digest of the evidence. Disclosing the evidence itself in a receipt proves
+    /// that the transaction is committed.
     #[must_use]
     pub fn commit_evidence(&self, tx_id: TxId) -> String {
         let id = tx_id.to_string();
         let nonce = hmac_sha256(self.commit_nonce_key(), id.as_bytes());
         let mut hex = [0; 64];
-        // The buffer has the exact size, so this cannot fail.
+        // A 32-byte nonce fills the 64-byte buffer exactly, so hex encoding cannot fail.
         let _ = hex::encode_to_slice(nonce, &mut hex);
         let mut evidence = String::with_capacity(id.len() + 68);
         for part in ["ce:", &id, ":", std::str::from_utf8(&hex).unwrap_or_default()] {
@@ -87,7 +91,7 @@ impl Secret {
         evidence
     }
 
-    /// Returns SHA-256 of [`Secret::commit_evidence`].
+    /// Returns the SHA-256 digest of [`Secret::commit_evidence`].
     #[must_use]
     pub fn commit_evidence_digest(&self, tx_id: TxId) -> Digest {
         sha256(self.commit_evidence(tx_id).as_bytes())
@@ -107,10 +111,10 @@ impl LedgerSecrets {
         Self::default()
     }
 
-    /// Creates the list from keys by version, in any order.
+    /// Builds the list from `(version, key)` pairs in any order.
     ///
     /// # Errors
-    /// Two keys have the same version.
+    /// Fails if two keys have the same version.
     pub fn from_keys(keys: impl IntoIterator<Item = (u64, AesKey)>) -> Result<Self> {
         let mut keys: Vec<_> = keys.into_iter().collect();
         keys.sort_by_key(|(version, _)| *version);
@@ -121,10 +125,10 @@ impl LedgerSecrets {
         Ok(secrets)
     }
 
-    /// Adds the secret that applies from seqno `version` on.
+    /// Appends a secret that takes effect at seqno `version`.
     ///
     /// # Errors
-    /// `version` is not greater than that of the latest secret.
+    /// Fails unless `version` is greater than the latest secret's version.
     pub fn push(&mut self, version: u64, key: AesKey) -> Result {
         if let Some(latest) = self.latest().filter(|latest| latest.version >= version) {
             let expected = format!("more than {}", latest.version);
@@ -134,14 +138,15 @@ impl LedgerSecrets {
         Ok(())
     }
 
-    /// Returns the secret that encrypts `seqno`: the one with the greatest version up to it.
+    /// Returns the secret that encrypts transaction `seqno`, which is the secret with the highest version not above
+    /// `seqno`.
     #[must_use]
     pub fn for_seqno(&self, seqno: u64) -> Option<&Secret> {
         let behind = self.secrets.partition_point(|secret| secret.version <= seqno);
         self.secrets.get(behind.checked_sub(1)?)
     }
 
-    /// Returns the secret that applies from exactly `version` on.
+    /// Returns the secret that takes effect exactly at seqno `version`, if there is one.
     #[must_use]
     pub fn of_version(&self, version: u64) -> Option<&Secret> {
         self.for_seqno(version).filter(|secret| secret.version == version)
@@ -153,7 +158,7 @@ impl LedgerSecrets {
         self.secrets.iter().any(|secret| secret.key == *key)
     }
 
-    /// Returns the secrets with versions up to `seqno`.
+    /// Returns a copy of the list without the secrets that take effect after `seqno`.
     #[must_use]
     pub fn up_to(&self, seqno: u64) -> Self {
         Self {
@@ -166,15 +171,17 @@ impl LedgerSecrets {
         }
     }
 
-    /// Applies a record of the secret chain, written at `seqno`: the secret that it introduces must decrypt it, and the
-    /// content must be the previous secret. An unknown secret is taken from `candidates`, if the record says that it
-    /// applies from the next transaction on (a rekey).
+    /// Verifies a secret chain record written at `seqno`, and adds the secret that it introduces.
     ///
-    /// This check runs before a record is written and whenever the ledger is read. It ensures that each secret in use
+    /// The new secret must decrypt the record, and the plaintext must be the previous secret. If the new secret is not
+    /// in the list yet and the record is a rekey (the secret takes effect at the next transaction), the secret is
+    /// selected from `candidates`.
+    ///
+    /// This check runs before a record is written and whenever the ledger is read. It ensures that every secret in use
     /// can be recovered from the ledger.
     ///
     /// # Errors
-    /// [`LedgerError::UnknownSecret`]
+    /// Returns [`LedgerError::UnknownSecret`] if no known secret or candidate links the record to the previous secret.
     pub fn apply_record(&mut self, seqno: u64, record: &HistoricalSecret, candidates: &[AesKey]) -> Result {
         if record.previous_ledger_secret.is_none() {
             return Ok(());
@@ -197,16 +204,16 @@ impl LedgerSecrets {
     /// Renamed to [`LedgerSecrets::apply_record`].
     ///
     /// # Errors
-    /// As [`LedgerSecrets::apply_record`].
+    /// See [`LedgerSecrets::apply_record`].
     #[deprecated(note = "renamed to apply_record")]
     pub fn follow(&mut self, seqno: u64, record: &HistoricalSecret, candidates: &[AesKey]) -> Result {
         self.apply_record(seqno, record, candidates)
     }
 
-    /// Returns [`LedgerSecrets::for_seqno`], or an error if there is none.
+    /// Like [`LedgerSecrets::for_seqno`], but treats a missing secret as an error.
     ///
     /// # Errors
-    /// [`LedgerError::NoSecret`].
+    /// Returns [`LedgerError::NoSecret`] if no secret covers `seqno`.
     pub fn require(&self, seqno: u64) -> Result<&Secret> {
         self.for_seqno(seqno).ok_or(LedgerError::NoSecret { seqno })
     }
@@ -223,18 +230,18 @@ impl LedgerSecrets {
     }
 }
 
-/// An element of the list that [`tables::ENCRYPTED_LEDGER_SECRETS`] has for each node.
+/// An element of the per-node lists in [`tables::ENCRYPTED_LEDGER_SECRETS`].
 #[derive(Deserialize)]
 struct EncryptedSecret {
-    /// Base64 of the ciphertext.
+    /// Base64-encoded ciphertext.
     encrypted_secret: String,
 }
 
-/// Returns the next ledger secret in the writes of a rekey, encrypted with the key of this node; `None` if the rekey has
-/// none for it.
+/// Extracts the new ledger secret, encrypted for node `node_id`, from the writes of a rekey transaction. Returns `None`
+/// if the writes contain no secret for that node.
 ///
 /// # Errors
-/// The JSON has another structure.
+/// Fails if the table value is malformed.
 pub fn encrypted_for_node(writes: &WriteSet, node_id: &str) -> Result<Option<Vec<u8>>> {
     let Some(json) = writes.get(tables::ENCRYPTED_LEDGER_SECRETS, &UNIT_KEY).flatten() else {
         return Ok(None);
@@ -255,7 +262,7 @@ mod tests {
     use super::*;
     use crate::tables;
 
-    /// From CCF's test ledger `cose_flipflop_service`, transaction 2.17.
+    /// The ledger secret for transaction 2.17 of CCF's test ledger `cose_flipflop_service`.
     const KEY: &str = "d917951c0773a06148d2ff5bf0c984d075fdceb601255157ac004bb53b351079";
 
     fn key() -> AesKey {

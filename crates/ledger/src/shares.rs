@@ -1,8 +1,9 @@
-//! Recovery shares, as in CCF: a random secret is shared among the recovery members, and wraps the latest ledger
-//! secret.
+//! CCF-compatible recovery shares. A random secret wraps the latest ledger secret and is split among the recovery
+//! members.
 //!
-//! The secret consists of ten elements of the field modulo 2^31 - 1, each shared with a polynomial of its own (Shamir).
-//! This module has no source of randomness: the caller of [`split`] provides a fresh seed.
+//! The secret consists of ten elements of the field of integers modulo 2^31 - 1. Each element is split with Shamir's
+//! scheme, using a separate polynomial. This module generates no randomness: the caller of [`split`] must supply a
+//! fresh seed.
 
 mod field;
 
@@ -18,16 +19,16 @@ use field::{add, contains, invert, mul, reduce, sub};
 /// Number of field elements in a secret.
 const LIMBS: usize = 10;
 
-/// Size of a share in bytes: the x coordinate, and the value of each polynomial there.
+/// Size of a share in bytes: the x coordinate, followed by each polynomial's value at x.
 pub const SHARE_LEN: usize = 4 + 4 * LIMBS;
 
-/// The x coordinate at which the polynomials have the secret: that of an owner's share.
+/// The x coordinate of an owner's share. At this point the polynomials evaluate to the secret itself.
 const OWNER: u32 = 0;
 
-/// Maximum number of participants, each of which is a member of the consortium.
+/// Maximum number of recovery participants. Every participant is a consortium member.
 const MAX_PARTICIPANTS: usize = 10_000;
 
-/// One member's share.
+/// One member's recovery share.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Share {
     x: u32,
@@ -47,7 +48,7 @@ impl fmt::Debug for Share {
 }
 
 impl Share {
-    /// Serialises the share for its member: x, then ten values, each four bytes little-endian.
+    /// Serialises the share as x followed by the ten y values, each a 32-bit little-endian integer.
     #[must_use]
     pub fn to_bytes(&self) -> Zeroizing<Vec<u8>> {
         let mut bytes = Zeroizing::new(Vec::with_capacity(SHARE_LEN));
@@ -56,10 +57,10 @@ impl Share {
         bytes
     }
 
-    /// Parses a share.
+    /// Parses a share serialised by [`Share::to_bytes`].
     ///
     /// # Errors
-    /// The length is not 44 bytes, or a number is not in the field.
+    /// Fails if the input is not 44 bytes long or a value is outside the field.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self> {
         let (words, rest) = bytes.as_chunks::<4>();
         let (Some((x, y)), []) = (words.split_first(), rest) else {
@@ -78,7 +79,8 @@ impl Share {
         Ok(share)
     }
 
-    /// Returns the proof that somebody has this share: a digest, which says nothing about the share's 310 random bits.
+    /// Returns a proof of possession of this share. The proof is a digest and reveals nothing about the share's 310
+    /// random bits.
     #[must_use]
     pub fn proof(&self) -> Digest {
         sha256_parts(&[b"cgs recovery rehearsal\0", &self.to_bytes()])
@@ -91,13 +93,13 @@ impl Share {
     }
 }
 
-/// Returns what is recorded of a share, so that a [proof](Share::proof) can be checked without the share.
+/// Returns the digest to record for a share, so that a [proof](Share::proof) can later be verified without the share.
 #[must_use]
 pub fn expected_proof(proof: &Digest) -> Digest {
     sha256_parts(&[b"cgs recovery rehearsal, expected\0", proof])
 }
 
-/// The shared secret.
+/// The random secret that is split into recovery shares and wraps the latest ledger secret.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SharedSecret([u32; LIMBS]);
 
@@ -114,16 +116,16 @@ impl fmt::Debug for SharedSecret {
 }
 
 impl SharedSecret {
-    /// Returns the share of an owner, which contains the secret itself.
+    /// Returns the share for a recovery owner, which contains the secret itself.
     #[must_use]
     pub fn owner_share(&self) -> Share {
         Share { x: OWNER, y: self.0 }
     }
 
-    /// Encrypts the latest ledger secret; the base64 of the result is `wrapped_latest_ledger_secret`.
+    /// Encrypts the latest ledger secret. The result is stored, base64-encoded, as `wrapped_latest_ledger_secret`.
     ///
     /// # Errors
-    /// None that the input could cause.
+    /// Fails only on an internal encryption error, never because of the input.
     pub fn wrap(&self, secret: &AesKey) -> Result<Vec<u8>> {
         // The wrapping key encrypts only this message, so the fixed IV is not reused.
         Ok(self.wrapping_key()?.seal_blob([0; 12], b"", secret.as_bytes())?)
@@ -132,7 +134,8 @@ impl SharedSecret {
     /// Decrypts the output of [`SharedSecret::wrap`].
     ///
     /// # Errors
-    /// Another secret: too few shares were combined, or shares of another split.
+    /// Fails if this is the wrong secret, because too few shares were combined or the shares came from a different
+    /// split.
     pub fn unwrap(&self, wrapped: &[u8]) -> Result<AesKey> {
         let plain = self.wrapping_key()?.open_blob(b"", wrapped)?;
         let key = plain
@@ -142,20 +145,24 @@ impl SharedSecret {
         Ok(AesKey::from_bytes(key)?)
     }
 
-    /// Derives the wrapping key with HKDF, with the secret also as `info`: CCF declares a label but does not use it.
+    /// Derives the wrapping key with HKDF. The secret is also passed as `info`, to match CCF, which declares a label
+    /// but does not use it.
     fn wrapping_key(&self) -> Result<AesKey> {
         let bytes: Zeroizing<Vec<u8>> = Zeroizing::new(self.0.iter().flat_map(|limb| limb.to_le_bytes()).collect());
         Ok(AesKey::from_bytes(hkdf_sha256(&bytes, b"", &bytes)?)?)
     }
 }
 
-/// Derives a new secret from `seed` and shares it: any `threshold` of the `participants` shares determine the secret,
-/// fewer reveal nothing. The shares have x = 1, 2, … and go to the participants in the order of their member ids.
+/// Derives a new secret from `seed` and splits it into `participants` shares.
 ///
-/// The seed must come fresh from a random number generator and must not be stored.
+/// Any `threshold` shares determine the secret, and fewer reveal nothing. The shares have x = 1, 2, … and are assigned
+/// to the participants in order of member ID.
+///
+/// The seed must be freshly drawn from a random number generator and must not be stored.
 ///
 /// # Errors
-/// The threshold is not between 1 and the number of participants (with owners only: threshold 1 and no participants).
+/// Fails unless the threshold is between 1 and the number of participants. As an exception, a service with only
+/// recovery owners uses threshold 1 and no participants.
 pub fn split(seed: &[u8; 32], threshold: usize, participants: usize) -> Result<(SharedSecret, Vec<Share>)> {
     let owners_only = participants == 0 && threshold == 1;
     if participants > MAX_PARTICIPANTS || threshold == 0 || (threshold > participants && !owners_only) {
@@ -175,7 +182,7 @@ pub fn split(seed: &[u8; 32], threshold: usize, participants: usize) -> Result<(
     Ok((secret, shares))
 }
 
-/// Returns ten field elements. Reducing 64 bits each makes the bias negligible.
+/// Derives ten pseudorandom field elements from `seed`. Each is reduced from 64 bits, so the modulo bias is negligible.
 fn random_limbs(seed: &[u8; 32], at: usize) -> [u32; LIMBS] {
     std::array::from_fn(|limb| {
         let block = Zeroizing::new(hmac_sha256(seed, &[at.to_le_bytes(), limb.to_le_bytes()].concat()));
@@ -183,7 +190,7 @@ fn random_limbs(seed: &[u8; 32], at: usize) -> [u32; LIMBS] {
     })
 }
 
-/// Evaluates the ten polynomials with Horner's rule; the constant coefficients come first.
+/// Evaluates the ten polynomials at `x` with Horner's rule. `coefficients` starts with the constant terms.
 fn evaluate(coefficients: &[[u32; LIMBS]], x: u32) -> [u32; LIMBS] {
     coefficients.iter().rev().fold([0; LIMBS], |sum, coefficient| {
         let mut next = sum.map(|sum| mul(sum, x));
@@ -194,12 +201,12 @@ fn evaluate(coefficients: &[[u32; LIMBS]], x: u32) -> [u32; LIMBS] {
     })
 }
 
-/// Combines at least as many shares as the threshold, or a single owner's share, into the secret.
+/// Reconstructs the secret from at least a threshold number of shares, or from a single owner's share.
 ///
 /// Too few shares yield a wrong secret, which [`SharedSecret::unwrap`] detects.
 ///
 /// # Errors
-/// There are no shares, or two with the same x.
+/// Fails if `shares` is empty or two shares have the same x coordinate.
 pub fn combine(shares: &[Share]) -> Result<SharedSecret> {
     if let Some(owner) = shares.iter().find(|share| share.is_full()) {
         return Ok(SharedSecret(owner.y));
@@ -248,28 +255,28 @@ fn weight(share: &Share, shares: &[Share]) -> Result<u32> {
 /// A value in [`tables::RECOVERY_SHARES`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryShares {
-    /// Shares by member id, each encrypted to the member's key (RSA-OAEP, SHA-256), in base64.
+    /// Base64-encoded shares by member ID, each encrypted to the member's key with RSA-OAEP and SHA-256.
     pub encrypted_shares: BTreeMap<String, String>,
-    /// Seqno of the previous record of the secret chain.
+    /// Seqno at which the previous record of the secret chain was written.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub previous_secret_stored_version: Option<u64>,
-    /// Base64 of the output of [`SharedSecret::wrap`].
+    /// The base64-encoded output of [`SharedSecret::wrap`].
     pub wrapped_latest_ledger_secret: String,
 }
 
 impl RecoveryShares {
-    /// Parses a value of the table.
+    /// Parses the shares from their JSON table value.
     ///
     /// # Errors
-    /// The JSON has another structure.
+    /// Fails if the JSON does not have the expected structure.
     pub fn from_json(json: &[u8]) -> Result<Self> {
         parse_record(tables::RECOVERY_SHARES, json)
     }
 
-    /// Returns the value of the table in CCF's format.
+    /// Serialises the shares as a table value in CCF's format.
     ///
     /// # Errors
-    /// None that the fields could cause.
+    /// Fails only on an internal serialiser error, never because of the field values.
     pub fn to_json(&self) -> Result<Vec<u8>> {
         serde_json::to_vec(self).map_err(|error| LedgerError::malformed(tables::RECOVERY_SHARES, error))
     }

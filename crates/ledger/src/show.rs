@@ -1,4 +1,4 @@
-//! Readable contents of a ledger: the writes of each transaction.
+//! Decodes the writes of each ledger transaction for display.
 
 use std::{
     fmt,
@@ -17,15 +17,16 @@ use crate::{
     secrets::LedgerSecrets,
 };
 
-/// Selects transactions and tables.
+/// Selects the transactions and tables to display.
 pub struct Filter<'a> {
-    /// Files to read.
+    /// The ledger files to read.
     pub selection: Selection,
-    /// Transactions to include.
+    /// The range of transactions to include.
     pub seqnos: RangeInclusive<u64>,
-    /// Tables to include; transactions without writes to them are omitted. `None` includes all transactions.
+    /// Predicate on the names of the tables to include. Transactions that write to no matching table are omitted.
+    /// `None` includes all transactions.
     pub table: Option<&'a dyn Fn(&str) -> bool>,
-    /// Ledger secrets, with which private tables are included, too.
+    /// Ledger secrets for decrypting private tables. Without them, only public tables are included.
     pub secrets: Option<&'a LedgerSecrets>,
 }
 
@@ -48,27 +49,27 @@ impl fmt::Debug for Filter<'_> {
     }
 }
 
-/// One transaction.
+/// A ledger transaction, decoded for display.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Record {
-    /// Seqno.
+    /// The transaction's sequence number.
     pub seqno: u64,
-    /// View.
+    /// The view (Raft term) in which the transaction was written.
     pub view: u64,
-    /// Flags of the entry: 1 starts a new chunk after it, 2 starts a new chunk before it.
+    /// Entry flags: 1 starts a new chunk after this entry, and 2 starts a new chunk before it.
     pub flags: u8,
     /// Size of the entry in bytes.
     pub size: usize,
     /// Hex digest of the application's claims, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub claims_digest: Option<String>,
-    /// The written tables, by name.
+    /// The tables that the transaction wrote to, ordered by name.
     pub tables: Vec<Table>,
     /// Size of the encrypted part in bytes.
     pub private_bytes: usize,
 }
 
-/// The writes to one table.
+/// A transaction's writes to one table.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Table {
     /// Name of the table.
@@ -77,21 +78,21 @@ pub struct Table {
     pub writes: Vec<Write>,
 }
 
-/// One write or removal.
+/// A write to a single key, or its removal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Write {
-    /// The key.
+    /// The key that was written or removed.
     pub key: Shown,
     /// The new value; `None` for a removal.
     pub value: Option<Shown>,
 }
 
-/// Bytes as text if they are printable UTF-8, and as hex otherwise.
+/// A key or value for display: text if the bytes are printable UTF-8, and hex otherwise.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Shown {
     /// Printable text, which may contain line breaks and tabs.
     Text(String),
-    /// Hex digits.
+    /// Any other bytes, hex-encoded.
     Hex(String),
 }
 
@@ -120,10 +121,10 @@ impl Serialize for Shown {
     }
 }
 
-/// Returns the first and the last seqno of the ledger in a directory; `None` if it has no transaction.
+/// Returns the range of seqnos in a ledger directory, or `None` if the ledger contains no transactions.
 ///
 /// # Errors
-/// The files cannot be read, or are not a ledger.
+/// Fails if the files cannot be read or are not ledger files.
 pub fn seqnos(directory: &Path, selection: Selection) -> Result<Option<RangeInclusive<u64>>> {
     let chunks = files::chunks(directory, selection)?;
     let Some(first) = chunks.first().map(|name| name.start) else {
@@ -150,7 +151,8 @@ fn last_seqno<R: Read + Seek>(mut reader: ChunkReader<R>) -> Result<Option<u64>>
     Ok(last)
 }
 
-/// Reads the next entry; `None` also for an incomplete one at the end. A fault names its position.
+/// Reads the next entry. Returns `None` at the end of the chunk, or if the final entry is incomplete. Errors include
+/// the position in the file.
 pub(crate) fn next_entry<R: Read + Seek>(reader: &mut ChunkReader<R>) -> Result<Option<Positioned>> {
     let offset = reader.offset();
     match reader.next_entry() {
@@ -159,12 +161,12 @@ pub(crate) fn next_entry<R: Read + Seek>(reader: &mut ChunkReader<R>) -> Result<
     }
 }
 
-/// Passes the selected transactions of a directory to `each`, in order.
+/// Calls `each` for every transaction in a ledger directory that matches `filter`, in order.
 ///
-/// Only the structure is verified. An incomplete entry at the end of the last chunk is skipped.
+/// Only the file structure is verified. An incomplete entry at the end of the last chunk is skipped.
 ///
 /// # Errors
-/// A malformed file, or a secret that does not decrypt a private part.
+/// Fails if a file is malformed or the supplied secrets cannot decrypt a private domain.
 pub fn show_directory(directory: &Path, filter: &Filter<'_>, mut each: impl FnMut(Record)) -> Result {
     for name in files::chunks(directory, filter.selection)? {
         let is_before = name.end.is_some_and(|end| end < *filter.seqnos.start());
@@ -175,10 +177,10 @@ pub fn show_directory(directory: &Path, filter: &Filter<'_>, mut each: impl FnMu
     Ok(())
 }
 
-/// Passes the selected transactions of a chunk to `each`, in order.
+/// Calls `each` for every transaction in a chunk that matches `filter`, in order.
 ///
 /// # Errors
-/// As [`show_directory`].
+/// See [`show_directory`].
 pub fn show_chunk<R: Read + Seek>(
     mut reader: ChunkReader<R>,
     filter: &Filter<'_>,
@@ -195,10 +197,10 @@ pub fn show_chunk<R: Read + Seek>(
     }
 }
 
-/// Returns the record of a transaction; `None` if the filter excludes it.
+/// Decodes a transaction for display. Returns `None` if the filter excludes it.
 ///
 /// # Errors
-/// A secret that does not decrypt the private part.
+/// Fails if the supplied secrets cannot decrypt the private domain.
 pub fn record(entry: &Entry<'_>, filter: &Filter<'_>) -> Result<Option<Record>> {
     let opened = filter.secrets.map(|secrets| entry.open(secrets)).transpose()?;
     let wanted = |name: &str| filter.table.is_none_or(|table| table(name));

@@ -1,5 +1,7 @@
-//! Signature transactions: a node's signature and the service's COSE signature over the Merkle root of all earlier
-//! transactions, with the tree since an earlier signature.
+//! Signature transactions.
+//!
+//! Each contains a node's signature and the service's COSE signature over the Merkle root of all preceding
+//! transactions, and the part of the Merkle tree added since a previous signature.
 
 use base64::prelude::*;
 use crypto::{
@@ -11,37 +13,37 @@ use serde::{Deserialize, Serialize};
 
 use crate::{LedgerError, Result, error::parse_record, merkle::Tree, tables};
 
-/// A value in [`tables::SIGNATURES`].
+/// A node's signature over the Merkle root, as stored in [`tables::SIGNATURES`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NodeSignature {
     /// PEM certificate of the node, endorsed by the service. Absent in CCF 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cert: Option<String>,
-    /// The committed seqno at the time of signing, in CCF 1 and 2; 0 since then.
+    /// In CCF 1 and 2, the committed seqno at the time of signing. Always 0 in later versions.
     pub commit_seqno: u64,
-    /// The committed view; 0 since CCF 3.
+    /// In CCF 1 and 2, the committed view at the time of signing. Always 0 in later versions.
     pub commit_view: u64,
     /// Always zeros; CCF keeps the field for compatibility.
     pub hashed_nonce: String,
-    /// Node id: hex SHA-256 of its public key.
+    /// The signing node's ID: the hex-encoded SHA-256 digest of its public key.
     pub node: String,
-    /// Hex of the root over all leaves before this transaction.
+    /// Hex-encoded Merkle root of all transactions before this signature transaction.
     pub root: String,
     /// Seqno of this transaction.
     pub seqno: u64,
-    /// Base64 of the DER signature over the root, which is not hashed again.
+    /// Base64-encoded DER signature. The root is signed directly, without being hashed again.
     pub sig: String,
     /// View of this transaction.
     pub view: u64,
 }
 
 impl NodeSignature {
-    /// Signs `root` in the transaction `tx_id` with the key of a node. `certificate` is its PEM certificate, endorsed
-    /// by the service.
+    /// Signs `root` with a node's key for the signature transaction `tx_id`. `certificate` is the node's
+    /// service-endorsed PEM certificate.
     ///
     /// # Errors
-    /// The key cannot sign.
+    /// Fails if the signing operation fails.
     pub fn sign(tx_id: TxId, root: &Digest, key: &SigningKey, certificate: &str) -> Result<Self> {
         let sig = key.sign_digest_der(root)?;
         Ok(Self {
@@ -57,40 +59,40 @@ impl NodeSignature {
         })
     }
 
-    /// Parses a value of the table.
+    /// Parses a signature from its JSON table value.
     ///
     /// # Errors
-    /// The JSON is not a signature.
+    /// Fails if the JSON is not a signature record.
     pub fn from_json(json: &[u8]) -> Result<Self> {
         parse_record(tables::SIGNATURES, json)
     }
 
-    /// Returns the value of the table in CCF's format.
+    /// Serialises the signature as a table value in CCF's format.
     ///
     /// # Errors
-    /// None that the fields could cause.
+    /// Fails only on an internal serialiser error, never because of the field values.
     pub fn to_json(&self) -> Result<Vec<u8>> {
         serde_json::to_vec(self).map_err(|error| LedgerError::malformed(tables::SIGNATURES, error))
     }
 
-    /// Returns the transaction id in the signature.
+    /// Returns the ID of the signature transaction.
     #[must_use]
     pub fn tx_id(&self) -> TxId {
         TxId::new(self.view, self.seqno)
     }
 
-    /// Returns the signed root.
+    /// Returns the signed Merkle root.
     ///
     /// # Errors
-    /// It is not 64 hex digits.
+    /// Fails if the root is not 64 hex digits.
     pub fn root(&self) -> Result<Digest> {
         digest("signed root", &self.root)
     }
 
-    /// Verifies the signature over the root in the same record.
+    /// Verifies that `key` signed the Merkle root in this record.
     ///
     /// # Errors
-    /// A malformed field, or a signature by another key.
+    /// Fails if a field is malformed or the signature does not verify with `key`.
     pub fn verify(&self, key: &PublicKey) -> Result {
         let sig = BASE64_STANDARD
             .decode(&self.sig)
@@ -99,11 +101,13 @@ impl NodeSignature {
     }
 }
 
-/// Creates the writes of the signature transaction that follows `tree`, to exactly three tables. `flushed` is the first
-/// serialised leaf of the tree (the seqno of the previous signature, 0 for the first).
+/// Builds the write set of the signature transaction that signs `tree`. The transaction writes to exactly three tables.
+///
+/// `flushed` is the index of the first leaf to serialise: the seqno of the previous signature, or 0 for the first
+/// signature.
 ///
 /// # Errors
-/// The tree does not end immediately before the transaction in `node`.
+/// Fails unless `tree` ends immediately before the transaction given in `node`.
 pub fn write_set(node: &NodeSignature, cose: &[u8], tree: &Tree, flushed: u64) -> Result<WriteSet> {
     if tree.size() != node.seqno {
         return Err(LedgerError::differs(
@@ -126,7 +130,7 @@ pub fn write_set(node: &NodeSignature, cose: &[u8], tree: &Tree, flushed: u64) -
 /// Decodes the COSE_Sign1 message in a value of [`tables::COSE_SIGNATURES`].
 ///
 /// # Errors
-/// The value is not a JSON string of base64.
+/// Fails if the value is not a JSON string containing base64.
 pub fn cose_bytes(json: &[u8]) -> Result<Vec<u8>> {
     let text: &str = parse_record(tables::COSE_SIGNATURES, json)?;
     BASE64_STANDARD
@@ -137,14 +141,15 @@ pub fn cose_bytes(json: &[u8]) -> Result<Vec<u8>> {
 /// Verifies the service's COSE signature over `root` in the transaction `tx_id`.
 ///
 /// # Errors
-/// This is not a COSE_Sign1 message, it names another key or transaction, or the signature does not verify.
+/// Fails if `cose` is not a COSE_Sign1 message, its headers specify a different key or transaction, or the signature is
+/// invalid.
 pub fn verify_cose(cose: &[u8], service: &Certificate, root: &Digest, tx_id: TxId) -> Result {
     check_cose_form(cose)?;
     check_cose(cose, &service.public_key()?, root, tx_id)
 }
 
-/// Checks that a COSE signature has CCF's encoding. CBOR allows other encodings of the parts that the signature does
-/// not cover.
+/// Checks that a COSE signature is encoded exactly as CCF encodes it. CBOR would otherwise allow the unsigned parts to
+/// be re-encoded.
 pub(crate) fn check_cose_form(cose: &[u8]) -> Result {
     if cose::Sign1::from_bytes(cose)?.is_encoded_as(cose) {
         return Ok(());
@@ -155,8 +160,10 @@ pub(crate) fn check_cose_form(cose: &[u8]) -> Result {
     ))
 }
 
-/// Like [`verify_cose`], for a signature that a later one covers. Development versions of CCF 6.0 named the transaction
-/// in another header, and no key.
+/// Like [`verify_cose`], but without the encoding check, for a signature that a later signature covers.
+///
+/// Also accepts signatures from development builds of CCF 6.0, which put the transaction ID in a different header and
+/// omitted the key ID.
 pub(crate) fn check_cose(cose: &[u8], key: &impl Verifier, root: &Digest, tx_id: TxId) -> Result {
     let message = cose::Sign1::from_bytes(cose)?;
     if let Some(kid) = message.kid().filter(|kid| *kid != key.id().as_bytes()) {
@@ -186,7 +193,7 @@ fn named_tx_id(message: &cose::Sign1) -> Option<&str> {
         .as_text()
 }
 
-/// Parses a digest from 64 hex digits, which CCF writes in lower case.
+/// Parses a digest from 64 hex digits. Only lower case is accepted, as CCF writes it.
 pub(crate) fn digest(field: &'static str, text: &str) -> Result<Digest> {
     let mut digest = [0; 32];
     hex::decode_to_slice(text, &mut digest).map_err(|error| LedgerError::malformed(field, error))?;

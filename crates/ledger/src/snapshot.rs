@@ -1,10 +1,10 @@
-//! Snapshots, as in CCF: the state after a transaction in a separate file, so that a restart need not read earlier
-//! transactions.
+//! CCF-compatible snapshots. A snapshot stores the state after one transaction in a separate file, so that a restarting
+//! node need not replay older transactions.
 //!
-//! The file `snapshot_<seqno>_<evidence>.committed` is one entry followed by a receipt (JSON, or COSE since CCF 7.0).
-//! The entry contains all maps, the public ones in the clear and the private ones encrypted with the ledger secret of
-//! `seqno`. The receipt is for a later transaction, the evidence, whose claims digest is SHA-256 of the entry. It
-//! thereby covers every byte of the entry.
+//! The file `snapshot_<seqno>_<evidence>.committed` holds one entry followed by a receipt (JSON, or COSE since CCF
+//! 7.0). The entry contains every map: public maps in plaintext, and private maps encrypted with the ledger secret for
+//! `seqno`. The receipt is for a later *evidence transaction*, whose claims digest is the SHA-256 digest of the entry.
+//! The receipt therefore covers every byte of the entry.
 //!
 //! ```text
 //! entry   header (flags 0) | GCM tag | IV: seqno, view 0 with the top bit | u64 length of the public domain
@@ -15,11 +15,11 @@
 //! entry   u64 length | key | zeros to a multiple of 8 | u64 8 + length | u64 written | value | zeros to a multiple of 8
 //! ```
 //!
-//! Writing: [`Contents::seal`], [`Sealed::write`], [`evidence()`], [`receipt_bytes`]. Reading: [`restore`], or
-//! [`Snapshot::read`] without a ledger secret, to compare with a ledger.
+//! To write a snapshot, use [`Contents::seal`], [`Sealed::write`], [`evidence()`] and [`receipt_bytes`]. To load one,
+//! use [`restore`]. [`Snapshot::read`] reads a snapshot without a ledger secret, for comparison with a ledger.
 //!
-//! No IV is reused with a key: the content at `seqno` is a function of the state there, and each process draws a new
-//! ledger secret.
+//! An IV is never reused with the same key for different plaintext: the snapshot at `seqno` is determined by the state
+//! at that point, and every process generates a new ledger secret.
 
 mod contents;
 mod layout;
@@ -48,10 +48,10 @@ use restored::frontier;
 pub use restored::{Restored, restore, restore_of_any_identity};
 use scan::Scan;
 
-/// Bytes that are read, encrypted, hashed or written at a time.
+/// Size in bytes of the blocks in which a snapshot is read, encrypted, hashed and written.
 const PIECE: usize = 1 << 16;
 
-/// Maximum size of a receipt: certificates of a few service identities.
+/// Maximum receipt size in bytes, enough for the certificates of several service identities.
 const MAX_RECEIPT: u64 = 1 << 20;
 
 const PREFIX: &str = "snapshot_";
@@ -67,13 +67,15 @@ const COSE_SIGN1: u8 = 0xd2;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Evidence {
-    /// Hex digest of the entry.
+    /// Hex-encoded digest of the snapshot entry.
     pub(crate) hash: String,
-    /// Last transaction in the state.
+    /// Seqno of the last transaction in the snapshot.
     pub(crate) version: u64,
 }
 
-/// Returns the writes of a snapshot's evidence. Its claims digest must be `digest`, SHA-256 of the snapshot's entry.
+/// Builds the write set of a snapshot's evidence transaction.
+///
+/// `digest` is the SHA-256 digest of the snapshot entry, and must also be used as the transaction's claims digest.
 #[must_use]
 pub fn evidence(digest: &Digest, seqno: u64) -> WriteSet {
     let json = format!(r#"{{"hash":"{}","version":{seqno}}}"#, hex::encode(digest));
@@ -82,10 +84,11 @@ pub fn evidence(digest: &Digest, seqno: u64) -> WriteSet {
     writes
 }
 
-/// Parses a value that [`evidence()`] writes: the digest of the snapshot's entry, and its last seqno.
+/// Parses the table value written by [`evidence()`] into the digest of the snapshot entry and the snapshot's last
+/// seqno.
 ///
 /// # Errors
-/// The JSON has another structure.
+/// Fails if the JSON does not have the expected structure.
 pub fn parse_evidence(json: &[u8]) -> Result<(Digest, u64)> {
     let malformed = |why: &dyn std::fmt::Display| LedgerError::malformed(tables::SNAPSHOT_EVIDENCE, why);
     let Evidence { hash, version } = serde_json::from_slice(json).map_err(|why| malformed(&why))?;
@@ -94,10 +97,10 @@ pub fn parse_evidence(json: &[u8]) -> Result<(Digest, u64)> {
     Ok((digest, version))
 }
 
-/// Serialises the receipt of the evidence, which follows the entry.
+/// Serialises the evidence transaction's receipt, which follows the entry in a snapshot file.
 ///
 /// # Errors
-/// A certificate is not in the PEM form of OpenSSL, which readers require.
+/// Fails if a certificate is not in OpenSSL's PEM layout, which snapshot readers require.
 pub fn receipt_bytes(receipt: &Receipt) -> Result<Vec<u8>> {
     let bytes = serde_json::to_vec(receipt).map_err(|error| malformed(format!("invalid receipt: {error}")))?;
     parse_receipt(&bytes)?;
@@ -125,27 +128,27 @@ fn malformed(reason: impl std::fmt::Display) -> LedgerError {
     LedgerError::malformed("snapshot", reason)
 }
 
-/// Returns the number of zero bytes after a key or value.
+/// Returns the number of zero bytes that pad a key or value of `len` bytes to a multiple of eight.
 fn padding(len: u64) -> u64 {
     len.wrapping_neg() % 8
 }
 
-// Names.
+// File names.
 
 /// The name of a snapshot file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SnapshotName {
-    /// Last transaction in the state.
+    /// Seqno of the last transaction in the snapshot.
     pub seqno: u64,
-    /// Transaction that claims the digest of the snapshot.
+    /// Seqno of the evidence transaction, which records the snapshot's digest.
     pub evidence: u64,
-    /// Whether the file contains the receipt of the evidence.
+    /// Whether the file includes the evidence transaction's receipt.
     pub committed: bool,
 }
 
 impl SnapshotName {
-    /// Returns whether a file name has the prefix of snapshots and is not marked as ignored; a malformed rest is an
-    /// error.
+    /// Returns whether a file name starts with the snapshot prefix and is not marked as ignored. The rest of the name
+    /// is not checked here, so parsing it can still fail.
     #[must_use]
     pub fn is_snapshot(name: &str) -> bool {
         name.starts_with(PREFIX) && !name.ends_with(IGNORED)
@@ -184,21 +187,21 @@ impl FromStr for SnapshotName {
 #[derive(Debug, Clone)]
 pub struct Snapshot {
     pub(crate) name: SnapshotName,
-    /// SHA-256 of the entry.
+    /// SHA-256 digest of the snapshot entry.
     pub(crate) digest: Digest,
-    /// The leaf of transaction `seqno`.
+    /// Merkle leaf of the last transaction in the snapshot.
     pub(crate) leaf: Digest,
     pub(crate) receipt: Option<Proof>,
-    /// Public tables from which verification of a ledger can continue.
+    /// The public tables needed to verify a ledger that starts after this snapshot.
     pub(crate) tables: State,
 }
 
 impl Snapshot {
-    /// Reads a snapshot and checks everything that needs neither ledger nor ledger secret: its structure, and that the
-    /// receipt is for its entry.
+    /// Reads a snapshot and runs the checks that need neither the ledger nor a ledger secret: the file must be well
+    /// formed, and its receipt must match its entry.
     ///
     /// # Errors
-    /// A field deviates, or an I/O error.
+    /// Fails if a field is invalid or an I/O error occurs.
     pub fn read(name: SnapshotName, reader: impl Read) -> Result<Self> {
         let Scan {
             digest,
@@ -216,7 +219,7 @@ impl Snapshot {
         })
     }
 
-    /// Returns the Merkle tree including the last transaction.
+    /// Returns the Merkle tree up to and including the snapshot's last transaction.
     pub(crate) fn tree(&self) -> Result<Tree> {
         frontier(&self.tables, self.leaf)
     }
@@ -230,7 +233,8 @@ impl Snapshot {
 
 // Reading.
 
-/// Reads the fields of a domain of declared length. Memory grows with the bytes read, not with declared lengths.
+/// Reads the fields of a snapshot domain with a declared length. Allocations grow with the bytes actually read, never
+/// with declared lengths.
 struct FieldReader<R> {
     name: SnapshotName,
     reader: R,
@@ -264,7 +268,7 @@ impl<R: Read> FieldReader<R> {
         self.array(field).map(u64::from_le_bytes)
     }
 
-    /// Reads an integer that must have this value.
+    /// Reads a `u64` and fails unless it equals `expected`.
     fn expect(&mut self, field: &'static str, expected: u64) -> Result {
         match self.u64(field)? {
             got if got == expected => Ok(()),
@@ -289,7 +293,7 @@ impl<R: Read> FieldReader<R> {
         Ok(bytes)
     }
 
-    /// Reads bytes and the zeros that pad them.
+    /// Reads `len` bytes and consumes the zero padding that follows them.
     fn padded(&mut self, len: u64, field: &'static str) -> Result<Vec<u8>> {
         let bytes = self.bytes(len, field)?;
         let mut zeros = [0; 8];
@@ -322,14 +326,14 @@ impl<R: Read> FieldReader<R> {
 /// The receipt of a committed snapshot.
 #[derive(Debug, Clone)]
 pub(crate) enum Proof {
-    /// A node's receipt; CCF since 2.0.
+    /// A JSON receipt signed by a node (CCF 2.0 and later).
     Node(Box<Receipt>),
-    /// The service's COSE receipt; CCF since 7.0.
+    /// A COSE receipt signed by the service (CCF 7.0 and later).
     Service(Vec<u8>),
 }
 
 impl Proof {
-    /// Parses a receipt, and checks everything that needs no certificate.
+    /// Parses a snapshot's receipt and runs the checks that need no certificate.
     fn read(name: SnapshotName, bytes: Vec<u8>, digest: &Digest) -> Result<Self> {
         if bytes.first() == Some(&COSE_SIGN1) {
             let message = Sign1::from_bytes(&bytes)?;
@@ -348,7 +352,7 @@ impl Proof {
         Ok(Self::Node(Box::new(receipt)))
     }
 
-    /// Verifies the receipt with the service certificate and returns its transaction, the evidence.
+    /// Verifies the receipt against the service certificate and returns the ID of the evidence transaction.
     pub(crate) fn verify(&self, name: SnapshotName, digest: &Digest, service: &Certificate) -> Result<TxId> {
         match self {
             Self::Node(receipt) => {
@@ -366,7 +370,8 @@ impl Proof {
     }
 }
 
-/// Checks that the receipt is for the evidence, which claims this snapshot.
+/// Checks that a receipt is for the evidence transaction given in the file name, and that its claims digest equals the
+/// snapshot's digest.
 fn check_claims(name: SnapshotName, digest: &Digest, claimed: &str, seqno: u64) -> Result {
     let digest = hex::encode(digest);
     if claimed != digest {

@@ -1,5 +1,7 @@
-//! Offline verification of a complete ledger: the structure of the files, the order of the transactions, every
-//! signature, and that nothing was changed, omitted or added since it was signed.
+//! Offline verification of a complete ledger.
+//!
+//! Checks the file structure, the transaction order and every signature, and that no transaction was modified, removed
+//! or inserted after it was signed.
 
 mod checks;
 mod identity_chain;
@@ -32,17 +34,19 @@ pub use snapshot::{SnapshotSeen, Voucher};
 pub use validator::Validator;
 use walk::Walk;
 
-/// Options of a verification.
+/// Options for verifying a ledger.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Options<'a> {
-    /// Files to read.
+    /// The ledger files to read.
     pub selection: Selection,
-    /// The service that must have signed the ledger, as of its last signature. Without it, any self-consistent ledger
-    /// verifies, so the caller must compare the services in the report and check [`Report::nodes_alone`].
+    /// The service certificate that the ledger must have at its last signature.
+    ///
+    /// If this is `None`, any self-consistent ledger verifies, so the caller must check the service identities in the
+    /// report and [`Report::nodes_alone`].
     pub service: Option<&'a Certificate>,
-    /// Ledger secrets, with which private domains are decrypted and commit evidence is recomputed.
+    /// Ledger secrets for decrypting private domains and recomputing commit evidence.
     pub secrets: Option<&'a LedgerSecrets>,
-    /// Allow an open chunk to end inside an entry, as in the ledger of a running or killed node.
+    /// Whether an open chunk may end partway through an entry, as it can when the node is still running or was killed.
     pub incomplete_tail: bool,
 }
 
@@ -55,30 +59,33 @@ pub struct Report {
     pub first: Option<TxId>,
     /// The last transaction.
     pub last: Option<TxId>,
-    /// The last signature transaction. Everything before it is verified; of the transaction itself, only the signed
-    /// parts are.
+    /// The last signature transaction. All preceding transactions are fully verified, but only the signed parts of this
+    /// transaction are.
     pub verified: Option<TxId>,
-    /// The Merkle root over all transactions including that one. Two runs with the same root have read the same
-    /// transactions.
+    /// The Merkle root of all transactions up to and including the last signature. Two verification runs that report
+    /// the same root have read the same transactions.
     pub root: Option<Digest>,
-    /// The signature from which on the service no longer endorses the signers: it neither signed itself (COSE) nor
-    /// issued the certificate of the signing node, so only the ledger states that the node may sign. This holds for
-    /// nodes of CCF 1, and for a forged continuation of a ledger. `None` if the service endorses the last signature,
-    /// which covers all earlier ones.
+    /// The first of the final run of signatures that the service does not endorse.
+    ///
+    /// For these signatures, the service neither added its own COSE signature nor issued the signing node's
+    /// certificate, so only the ledger itself says that the node may sign. This is the case for CCF 1 nodes, and for a
+    /// forged continuation of a ledger.
+    ///
+    /// `None` if the service endorses the last signature, which covers all previous signatures.
     pub nodes_alone: Option<TxId>,
     /// Number of signature transactions.
     pub signatures: u64,
-    /// Number of those that the service signed, too (COSE).
+    /// Number of signature transactions that also carry the service's COSE signature.
     pub cose_signatures: u64,
     /// Number of transactions with private writes.
     pub private: u64,
-    /// Each certificate and status of the service that a signature covers, in ledger order.
+    /// Every service certificate and status that a signature covers, in ledger order.
     pub services: Vec<ServiceSeen>,
     /// Number of links in the chain of service identities.
     pub endorsements: u64,
-    /// The snapshots of the ledger.
+    /// The snapshots that were checked against the ledger.
     pub snapshots: Vec<SnapshotSeen>,
-    /// Bytes of an unfinished entry at the end ([`Options::incomplete_tail`]).
+    /// Size in bytes of an incomplete entry at the end of the ledger (see [`Options::incomplete_tail`]).
     pub incomplete_tail: u64,
 }
 
@@ -90,21 +97,22 @@ impl Report {
         seqno(self.last) - seqno(self.verified)
     }
 
-    /// Checks that a certificate is that of the service as of the last signature. A renewed certificate has the same key.
+    /// Checks that `expected` is the service certificate at the last signature. Certificates are compared by key, so a
+    /// renewed certificate matches.
     ///
-    /// Without [`Options::service`], this and [`Report::check_signers`] tell a certificate that does not fit from a ledger that does
-    /// not verify.
+    /// If [`Options::service`] is not set, calling this and [`Report::check_signers`] distinguishes a wrong certificate
+    /// from an invalid ledger.
     ///
     /// # Errors
-    /// [`WrongService`]
+    /// Returns [`WrongService`] if the certificate does not match.
     pub fn check_service(&self, expected: &Certificate) -> Result<(), WrongService> {
         network::check_service(&self.services, expected)
     }
 
-    /// Checks that the service endorses the last signature, see [`Report::nodes_alone`].
+    /// Checks that the service endorses the last signature (see [`Report::nodes_alone`]).
     ///
     /// # Errors
-    /// The first signature that only a node vouches for.
+    /// Fails at the first signature that is backed only by a node.
     pub fn check_signers(&self) -> Result<(), VerifyError> {
         let Some(from) = self.nodes_alone else { return Ok(()) };
         let by = "the service, or a node with a certificate issued by the service";
@@ -118,22 +126,22 @@ impl Report {
     }
 }
 
-/// Why a ledger does not verify, and where.
+/// A ledger verification failure and its location.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub struct VerifyError {
-    /// The chunk or snapshot file, or the directory if the fault concerns several files.
+    /// The chunk or snapshot file, or the directory if the failure involves several files.
     pub file: String,
-    /// The transaction, if the fault concerns one.
+    /// Seqno of the affected transaction, if there is one.
     pub seqno: Option<u64>,
     /// Offset of the transaction in the file, if known.
     pub offset: Option<u64>,
-    /// The fault.
+    /// The underlying error.
     pub source: LedgerError,
 }
 
 impl VerifyError {
-    /// Creates a fault in a file.
+    /// Creates an error located in `file`, with no offset.
     pub fn new(file: impl fmt::Display, seqno: Option<u64>, source: LedgerError) -> Self {
         Self {
             file: file.to_string(),
@@ -157,38 +165,38 @@ impl fmt::Display for VerifyError {
     }
 }
 
-/// Progress of a verification.
+/// A progress update during ledger verification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Progress {
     /// The chunk that is being read.
     pub file: ChunkName,
-    /// The last verified transaction.
+    /// Seqno of the last verified transaction.
     pub seqno: u64,
     /// Total size of the verified transactions in bytes.
     pub bytes: u64,
 }
 
-/// A transaction that is read for a verification.
+/// A transaction that was read during verification, with its Merkle leaf.
 #[derive(Debug)]
 pub struct EntrySeen<'a> {
-    /// The transaction.
+    /// The decoded ledger entry.
     pub entry: Entry<'a>,
-    /// Its leaf in the Merkle tree.
+    /// The transaction's leaf in the Merkle tree.
     pub leaf: Digest,
 }
 
 /// Verifies the ledger and the snapshots in a directory.
 ///
 /// # Errors
-/// The first fault.
+/// Returns the first verification failure.
 pub fn verify_directory(directory: &Path, options: Options<'_>) -> Result<Report, VerifyError> {
     verify_directories(directory, &[], options, &mut |_| {})
 }
 
-/// Verifies the ledger and the snapshots in a directory, and the snapshots in other directories.
+/// Verifies the ledger and snapshots in `directory`, and any snapshots in the `snapshots` directories.
 ///
 /// # Errors
-/// The first fault.
+/// Returns the first verification failure.
 pub fn verify_directories(
     directory: &Path,
     snapshots: &[&Path],
@@ -205,12 +213,14 @@ pub fn verify_directories(
     )
 }
 
-/// Verifies the ledger and the snapshots in a directory, and passes the transactions on, in order and in batches.
+/// Verifies the ledger and snapshots in a directory, and passes the transactions to `take` in ordered batches.
 ///
-/// The signatures are verified while `take` runs, so its conclusions hold only once all of the ledger is verified.
+/// Signatures are verified concurrently with `take`, so anything that `take` concludes is trustworthy only after the
+/// whole ledger has been verified.
 ///
 /// # Errors
-/// The first fault. Some transactions before it may not be passed on, and after an invalid signature some may be.
+/// Returns the first verification failure. `take` may not have received every transaction before the failure, and may
+/// have received transactions after an invalid signature.
 pub fn verify_and_read(
     directory: &Path,
     options: Options<'_>,
@@ -219,10 +229,10 @@ pub fn verify_and_read(
     verify_and_read_with(directory, &[], options, &mut |_| {}, take)
 }
 
-/// As [`verify_directories`], and passes the transactions on as [`verify_and_read`] does.
+/// Like [`verify_directories`], but also passes the transactions to `take`, as [`verify_and_read`] does.
 ///
 /// # Errors
-/// The first fault.
+/// Returns the first verification failure.
 pub fn verify_and_read_with(
     directory: &Path,
     snapshots: &[&Path],
@@ -235,7 +245,7 @@ pub fn verify_and_read_with(
     verify_with(walk, &names, |name| files::open(directory, name))
 }
 
-/// Returns the chunks of a ledger, and the snapshots beside them and in other directories.
+/// Lists the ledger chunks in `directory`, and reads the snapshots there and in the `snapshots` directories.
 fn files_of(
     directory: &Path,
     snapshots: &[&Path],
@@ -257,10 +267,10 @@ fn fault(directory: &Path, source: LedgerError) -> VerifyError {
     VerifyError::new(directory.display(), None, source)
 }
 
-/// Verifies a ledger whose chunks `open` returns; `names` are from [`sequence`](crate::chunk::sequence).
+/// Verifies a ledger, calling `open` to read each chunk. `names` must come from [`sequence`](crate::chunk::sequence).
 ///
 /// # Errors
-/// The first fault.
+/// Returns the first verification failure.
 pub fn verify_chunks<R: Read + Seek>(
     names: &[ChunkName],
     open: impl FnMut(ChunkName) -> Result<ChunkReader<R>>,
@@ -284,7 +294,7 @@ fn verify_with<R: Read + Seek>(
     walk.finish()
 }
 
-/// Checks that one of the issuers, the newest last, signed a certificate.
+/// Checks that one of `issuers`, ordered oldest first, signed the certificate.
 fn issued_by_any(certificate: &Certificate, issuers: &[Certificate]) -> Result {
     if issuers
         .iter()
@@ -300,11 +310,11 @@ fn issued_by_any(certificate: &Certificate, issuers: &[Certificate]) -> Result {
     ))
 }
 
-// Verification of a ledger whose files arrive one after the other.
+// Incremental verification of a ledger whose files arrive one at a time.
 
-/// Verifies a ledger chunk by chunk. Each one must continue those before it.
+/// Verifies a ledger incrementally. Each chunk must follow on from the previous chunk.
 ///
-/// A signature covers all earlier transactions, so the signer of the last one vouches for all chunks.
+/// A signature covers all preceding transactions, so the signer of the last signature vouches for every chunk.
 #[derive(Debug, Clone)]
 pub struct Continuation {
     validator: Validator<'static>,
@@ -317,7 +327,7 @@ impl Default for Continuation {
 }
 
 impl Continuation {
-    /// Expects the first transaction.
+    /// Starts verification at the first transaction of a ledger.
     #[must_use]
     pub fn new() -> Self {
         Self {
@@ -325,10 +335,11 @@ impl Continuation {
         }
     }
 
-    /// Expects the transaction after a snapshot, whose content must have been [verified](verify_snapshot).
+    /// Starts verification at the transaction after `snapshot`, which the caller must already have
+    /// [verified](verify_snapshot).
     ///
     /// # Errors
-    /// The snapshot lacks records from which verification can continue.
+    /// Fails if the snapshot lacks the records needed to continue verification.
     pub fn after(snapshot: &Snapshot) -> Result<Self> {
         Ok(Self {
             validator: Validator::after(snapshot, Options::default())?,
@@ -341,10 +352,10 @@ impl Continuation {
         self.validator.tree().size()
     }
 
-    /// Verifies the next chunk. After an error, `self` is unchanged.
+    /// Verifies the next chunk. On failure, `self` is left unchanged.
     ///
     /// # Errors
-    /// The first fault.
+    /// Returns the first verification failure in the chunk.
     pub fn add<R: Read + Seek>(&mut self, chunk: ChunkReader<R>) -> Result<(), VerifyError> {
         let names: [ChunkName; 1] = [chunk.name()];
         let mut progress = |_| {};
@@ -355,17 +366,17 @@ impl Continuation {
         Ok(())
     }
 
-    /// Returns the report on all chunks so far.
+    /// Returns the report for all chunks added so far.
     ///
     /// # Errors
-    /// The last signature, which no other one covers, does not have CCF's exact encoding.
+    /// Fails if the last signature transaction, which no other signature covers, does not use CCF's exact encoding.
     pub fn report(&self) -> Result<Report> {
         self.validator.finish()
     }
 }
 
 impl Report {
-    /// Returns whether a service with the key of this certificate vouches for the last signature.
+    /// Returns whether the last signature is endorsed by a service with the same key as `service`.
     #[must_use]
     pub fn is_of(&self, service: &Certificate) -> bool {
         let last = self.services.last();
@@ -373,10 +384,11 @@ impl Report {
     }
 }
 
-/// Verifies a snapshot by the receipt in its file. `services` are those that may have signed it, in ledger order.
+/// Verifies a snapshot using only the receipt in its file. `services` lists the service certificates that may have
+/// signed it, in ledger order.
 ///
 /// # Errors
-/// The snapshot has no receipt, or none of the services signed it.
+/// Fails if the snapshot has no receipt or none of the services signed it.
 pub fn verify_snapshot(snapshot: &Snapshot, services: &[Certificate]) -> Result {
     let receipt = snapshot
         .receipt

@@ -1,4 +1,4 @@
-//! Little-endian fields of entries, read with bounds checks.
+//! Bounds-checked reading and writing of the little-endian fields in ledger entries.
 
 use crate::{LedgerError, Result};
 
@@ -43,13 +43,13 @@ impl<'a> Cursor<'a> {
         self.array(field).map(u64::from_le_bytes)
     }
 
-    /// Reads eight bytes of length, then that many bytes.
+    /// Reads a byte string prefixed with its 8-byte length.
     pub(crate) fn framed(&mut self, field: &'static str) -> Result<&'a [u8]> {
         let len = self.u64(field)?;
         self.take(len, field)
     }
 
-    /// Reads a field that is 0 in every version of the format.
+    /// Reads a field that must be 0 in every version of the format.
     pub(crate) fn zero(&mut self, field: &'static str) -> Result {
         match self.u64(field)? {
             0 => Ok(()),
@@ -58,13 +58,13 @@ impl<'a> Cursor<'a> {
     }
 }
 
-/// Appends eight bytes of length, then the bytes.
+/// Appends a byte string prefixed with its 8-byte length.
 pub(crate) fn put_framed(out: &mut Vec<u8>, bytes: &[u8]) {
     put_len(out, bytes.len());
     out.extend_from_slice(bytes);
 }
 
-/// Appends a length or a count.
+/// Appends a length or count as a little-endian `u64`.
 pub(crate) fn put_len(out: &mut Vec<u8>, len: usize) {
     out.extend_from_slice(&(len as u64).to_le_bytes());
 }

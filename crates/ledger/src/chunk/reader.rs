@@ -1,4 +1,4 @@
-//! Reads chunk files, and finds the files of a ledger directory that do not belong to it.
+//! Reads chunk files, and identifies stray files in a ledger directory.
 
 use std::{
     io::{BufReader, Read, Seek, SeekFrom},
@@ -11,17 +11,17 @@ use crate::{
     entry::{HEADER_LEN, Header},
 };
 
-/// Largest declared size for which memory is reserved before anything is read.
+/// Maximum declared entry size for which the whole buffer is allocated before reading.
 const MAX_TRUSTED_SIZE: usize = 1 << 20;
 
 /// An entry and its position in a chunk file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Positioned {
-    /// Seqno implied by the position. The caller must compare it with the seqno in the entry.
+    /// The seqno implied by the entry's position. The caller must compare it with the seqno stored in the entry.
     pub seqno: u64,
-    /// Offset of the entry in the file.
+    /// The entry's byte offset in the file.
     pub offset: u64,
-    /// The entry.
+    /// The encoded entry.
     pub bytes: Vec<u8>,
 }
 
@@ -34,18 +34,18 @@ pub struct ChunkReader<R> {
     at: u64,
     /// Offset at which the entries end.
     end: u64,
-    /// Position table of a complete chunk.
+    /// The position table, if the chunk is complete.
     positions: Option<Vec<u32>>,
     next_seqno: u64,
 }
 
 impl<R: Read + Seek> ChunkReader<R> {
-    /// Opens a chunk and reads its position table, if any. An open chunk may be shorter than its header if its node was
-    /// killed at that moment.
+    /// Opens a chunk and reads its position table, if any. An open chunk may be shorter than its header if the node was
+    /// killed while creating it.
     ///
     /// # Errors
-    /// A position table outside the file or with another number of positions than the name implies; a missing table in
-    /// a chunk whose name has an end; an I/O error.
+    /// Fails if the position table lies outside the file, has a different length than the chunk name implies, or is
+    /// missing although the name has an end seqno. Also fails on I/O errors.
     pub fn open(name: ChunkName, mut reader: R) -> Result<Self> {
         let io = |error| LedgerError::io(name, error);
         let len = reader.seek(SeekFrom::End(0)).map_err(io)?;
@@ -87,13 +87,14 @@ impl<R: Read + Seek> ChunkReader<R> {
         self.name
     }
 
-    /// Returns whether the chunk has a position table, so that nothing more is appended.
+    /// Returns whether the chunk has a position table, which means that no more entries will be appended.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.positions.is_some()
     }
 
-    /// Returns the offset of the next entry; after the last entry, the offset at which an open chunk continues.
+    /// Returns the offset of the next entry. After the last entry, this is the offset at which an open chunk would
+    /// continue.
     #[must_use]
     pub fn offset(&self) -> u64 {
         self.at
@@ -104,11 +105,12 @@ impl<R: Read + Seek> ChunkReader<R> {
         self.next_seqno
     }
 
-    /// Reads the next entry, or returns `None` after the last one.
+    /// Reads the next entry, or returns `None` after the last entry.
     ///
     /// # Errors
-    /// [`LedgerError::IncompleteTail`] if an open chunk ends inside an entry; a position that differs from the table;
-    /// an entry that extends beyond the end of the entries; an I/O error.
+    /// Returns [`LedgerError::IncompleteTail`] if an open chunk ends in the middle of an entry. Also fails if an
+    /// entry's offset differs from the position table, if an entry runs past the end of the entry data, or on I/O
+    /// errors.
     pub fn next_entry(&mut self) -> Result<Option<Positioned>> {
         let index = usize::try_from(self.next_seqno - self.name.start).unwrap_or(usize::MAX);
         let listed = self.positions.as_ref().map(|positions| positions.get(index).copied());
@@ -161,10 +163,10 @@ impl<R: Read + Seek> ChunkReader<R> {
     }
 }
 
-/// Reads one entry at a known offset, for example from an index.
+/// Reads the entry at a known offset, such as an offset taken from an index.
 ///
 /// # Errors
-/// There is no entry at `offset`, or an I/O error.
+/// Fails if there is no entry at `offset`, or on I/O errors.
 pub fn read_entry_at(name: ChunkName, reader: &mut (impl Read + Seek), offset: u64) -> Result<Vec<u8>> {
     let io = |error| LedgerError::io(name, error);
     reader.seek(SeekFrom::Start(offset)).map_err(io)?;
@@ -174,7 +176,8 @@ pub fn read_entry_at(name: ChunkName, reader: &mut (impl Read + Seek), offset: u
     read_rest(reader, header, size).map_err(io)
 }
 
-/// Reads the body of an entry after its header. Memory grows with the bytes read, not with the declared size, if that is large.
+/// Reads an entry's body after its header. For a large declared size, the buffer grows with the bytes actually read
+/// instead of being allocated up front.
 fn read_rest(reader: &mut impl Read, header: [u8; HEADER_LEN], size: u64) -> std::io::Result<Vec<u8>> {
     let expected = usize::try_from(size).unwrap_or(usize::MAX);
     if expected <= MAX_TRUSTED_SIZE {
@@ -221,12 +224,12 @@ fn check_positions(name: ChunkName, positions: Option<&[u32]>) -> Result {
     }
 }
 
-/// Returns the names in a ledger directory that are not part of the ledger: copies and backups of chunk files,
-/// leftovers of editors and operating systems, `lost+found`. They are ignored.
+/// Returns the names in a ledger directory that are not part of the ledger and can be ignored, such as copies and
+/// backups of chunk files, editor and operating system leftovers, and `lost+found`.
 ///
-/// This includes an open chunk file whose transactions are also in a committed one: it was restored from an older copy.
-/// It excludes a malformed name whose seqno no chunk covers (`ledger_62.commited`): the file may be a renamed part of
-/// the ledger, and [`sequence`](super::sequence) reports it.
+/// An open chunk file whose transactions are also in a committed chunk is a stray, because it was restored from an
+/// older copy. A malformed name whose seqno no chunk covers (`ledger_62.commited`) is not a stray. Such a file may be a
+/// renamed part of the ledger, and [`sequence`](super::sequence) reports it.
 #[must_use]
 pub fn strays<'a>(names: &[&'a str]) -> Vec<&'a str> {
     let chunks: Vec<ChunkName> = names.iter().filter_map(|name| name.parse().ok()).collect();
@@ -237,13 +240,13 @@ pub fn strays<'a>(names: &[&'a str]) -> Vec<&'a str> {
     names.iter().copied().filter(|name| is_stray(name)).collect()
 }
 
-/// Returns whether a committed chunk contains the first transaction of this one.
+/// Returns whether `chunk` is uncommitted and a committed chunk already contains its first transaction.
 fn is_superseded(chunk: ChunkName, chunks: &[ChunkName]) -> bool {
     let is_left = !chunk.committed && !chunk.recovery && !chunk.ignored;
     is_left && chunks.iter().any(|other| other.committed && holds(*other, chunk.start))
 }
 
-/// Returns whether a chunk contains a transaction, or will contain it while it is being written.
+/// Returns whether `chunk` contains transaction `seqno`, or is still being written and will contain it.
 fn holds(chunk: ChunkName, seqno: u64) -> bool {
     !chunk.recovery && !chunk.ignored && chunk.start <= seqno && chunk.end.is_none_or(|end| seqno <= end)
 }
@@ -286,7 +289,7 @@ mod tests {
             "ledger_",
             "ledger_0.bak",
             "ledger_99999999999999999999",
-            // From an older copy of the directory.
+            // Uncommitted chunks restored from an older copy of the directory.
             "ledger_1",
             "ledger_10",
             "ledger_10-12",
@@ -310,7 +313,7 @@ mod tests {
             assert!(sequence(names, Selection::default()).is_err());
         }
         assert!(strays(&["ledger_62.commited", "ledger_1-61.committed"]).is_empty());
-        // Files that belong to a ledger or to another state of it.
+        // Regular, recovery and ignored chunk files are not strays.
         assert!(strays(&["ledger_1-9.committed", "ledger_5.recovery", "ledger_3.ignored"]).is_empty());
     }
 }

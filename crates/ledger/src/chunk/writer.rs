@@ -5,14 +5,14 @@ use disk::{Disk, DiskFile};
 use super::{CHUNK_HEADER_LEN, ChunkName};
 use crate::{LedgerError, Result, entry::split_first};
 
-/// Header of a chunk without a position table.
+/// The header of a chunk that has no position table yet.
 const EMPTY_HEADER: [u8; CHUNK_HEADER_LEN as usize] = [0; CHUNK_HEADER_LEN as usize];
 
 /// Writes one chunk of committed entries.
 ///
-/// Appending does not sync: until a chunk is complete, its entries must be durable elsewhere, and after a crash the
-/// open chunk is truncated or rewritten from there. After [`ChunkWriter::complete`] the chunk itself is durable: a file
-/// named `.committed` is complete after any crash.
+/// Appending does not sync. Until a chunk is complete, its entries must be durable elsewhere, and after a crash the
+/// open chunk is truncated or rewritten from that copy. [`ChunkWriter::complete`] makes the chunk itself durable, so a
+/// `.committed` file is complete after any crash.
 pub struct ChunkWriter {
     file: Box<dyn DiskFile>,
     directory: PathBuf,
@@ -31,19 +31,19 @@ impl std::fmt::Debug for ChunkWriter {
 }
 
 impl ChunkWriter {
-    /// Creates the chunk whose first entry is `start`: `ledger_<start>` with an empty header.
+    /// Creates the file `ledger_<start>` with an empty header, for the chunk that starts at seqno `start`.
     ///
     /// # Errors
-    /// The file exists, or cannot be written.
+    /// Fails if the file already exists or cannot be written.
     pub fn create(disk: &dyn Disk, directory: &Path, start: u64) -> Result<Self> {
         Self::create_as(disk, directory, ChunkName::open(start))
     }
 
-    /// Creates the chunk whose first entry is `start` during a recovery: `ledger_<start>.recovery`. The suffix remains
-    /// when the chunk is completed, until [`ChunkWriter::end_recovery`] or a rename removes it.
+    /// Creates the file `ledger_<start>.recovery`, for a chunk that starts at seqno `start` during disaster recovery.
+    /// The suffix remains when the chunk is completed, until [`ChunkWriter::end_recovery`] or a rename removes it.
     ///
     /// # Errors
-    /// As [`ChunkWriter::create`].
+    /// Fails in the same cases as [`ChunkWriter::create`].
     pub fn create_in_recovery(disk: &dyn Disk, directory: &Path, start: u64) -> Result<Self> {
         Self::create_as(
             disk,
@@ -67,11 +67,11 @@ impl ChunkWriter {
         })
     }
 
-    /// Reopens `ledger_<start>` to append after the entries at `positions`, which end at `len`. The rest of the file,
-    /// including a position table, is truncated.
+    /// Reopens `ledger_<start>` for appending after the entries at `positions`, which end at offset `len`. The rest of
+    /// the file, including any position table, is truncated.
     ///
     /// # Errors
-    /// The file does not exist, or cannot be written.
+    /// Fails if the file does not exist or cannot be written.
     pub fn resume(disk: &dyn Disk, directory: &Path, start: u64, positions: Vec<u32>, len: u64) -> Result<Self> {
         let name = ChunkName::open(start);
         let mut file = disk.open(&directory.join(name.to_string()))?;
@@ -86,10 +86,10 @@ impl ChunkWriter {
         })
     }
 
-    /// Removes the suffix `.recovery` from the name of the file, if it has one. The caller syncs the directory.
+    /// Removes the `.recovery` suffix from the file name, if present. The caller must sync the directory.
     ///
     /// # Errors
-    /// The file cannot be renamed.
+    /// Fails if the file cannot be renamed.
     pub fn end_recovery(&mut self, disk: &dyn Disk) -> Result<ChunkName> {
         let name = ChunkName {
             recovery: false,
@@ -105,7 +105,7 @@ impl ChunkWriter {
         Ok(name)
     }
 
-    /// Returns the current name of the file.
+    /// Returns the chunk's current file name.
     #[must_use]
     pub fn name(&self) -> ChunkName {
         self.name
@@ -123,24 +123,24 @@ impl ChunkWriter {
         self.name.start + self.positions.len() as u64
     }
 
-    /// Returns the number of bytes written, header included. The first signature at or above the configured chunk size
-    /// ends the chunk.
+    /// Returns the number of bytes written, including the header. The chunk ends at the first signature after this
+    /// reaches the configured chunk size.
     #[must_use]
     pub fn len(&self) -> u64 {
         self.len
     }
 
-    /// Returns whether there is no entry yet.
+    /// Returns whether the chunk has no entries yet.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.positions.is_empty()
     }
 
-    /// Appends one or more complete entries with one write, and returns their offsets.
+    /// Appends one or more complete entries in a single write, and returns their offsets.
     ///
     /// # Errors
-    /// For malformed entries or a chunk of more than 4 GiB, nothing is written. After an I/O error, part of the bytes
-    /// may be in the file.
+    /// Fails without writing anything if the entries are malformed or the chunk would exceed 4 GiB. After an I/O error,
+    /// the file may contain some of the bytes.
     pub fn append(&mut self, entries: &[u8]) -> Result<&[u32]> {
         let positions = positions(entries, self.len)?;
         self.file.write_at(self.len, entries)?;
@@ -153,17 +153,18 @@ impl ChunkWriter {
     /// Makes the appended entries durable, for an orderly shutdown.
     ///
     /// # Errors
-    /// The file cannot be synced.
+    /// Fails if the file cannot be synced.
     pub fn sync(&mut self) -> Result {
         Ok(self.file.sync_all("entries of the open chunk")?)
     }
 
-    /// Completes the chunk: writes the position table and its offset in the header, syncs the file, renames it to
-    /// `ledger_<start>-<end>.committed` (with `.recovery` during a recovery) and syncs the directory. The last entry
-    /// must be a signature.
+    /// Completes the chunk, whose last entry must be a signature.
+    ///
+    /// This writes the position table and stores its offset in the header, syncs the file, renames it to
+    /// `ledger_<start>-<end>.committed` (with `.recovery` during a recovery), and syncs the directory.
     ///
     /// # Errors
-    /// There is no entry, or the file system fails.
+    /// Fails if the chunk has no entries, or on a file system error.
     pub fn complete(mut self, disk: &dyn Disk) -> Result<ChunkName> {
         if self.is_empty() {
             return Err(LedgerError::differs(
@@ -194,7 +195,7 @@ impl ChunkWriter {
     }
 }
 
-/// Returns the offsets of the entries in a chunk, if the first one starts at `at`.
+/// Returns each entry's file offset, given that the first entry starts at offset `at`.
 fn positions(entries: &[u8], at: u64) -> Result<Vec<u32>> {
     let mut rest = entries;
     let mut at = at;
@@ -296,7 +297,8 @@ mod tests {
         assert!(ChunkWriter::create(&disk, root(), 1).is_err(), "it exists");
     }
 
-    /// Fails after some operations, crashes the disk, and returns whether its contents are valid.
+    /// Writes a chunk on a disk that fails after a few operations and then crashes. Returns whether the surviving
+    /// contents are valid.
     fn survives(seed: u64, ignored: Option<&'static str>) -> bool {
         let disk = SimDisk::new();
         if let Some(what) = ignored {

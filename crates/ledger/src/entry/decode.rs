@@ -5,24 +5,24 @@ use kv::{TxId, WriteSet};
 use super::{EntryType, HEADER_LEN, Header, MAX_VIEW};
 use crate::{LedgerError, Result, secrets::LedgerSecrets, wire::Cursor};
 
-/// A decoded entry: its public writes, and its private domain still encrypted.
+/// A decoded entry. The public writes are parsed, but the private domain is still encrypted.
 #[derive(Debug, Clone)]
 pub struct Entry<'a> {
-    /// Flags and size.
+    /// The entry's flags and size.
     pub header: Header,
-    /// The transaction id.
+    /// The transaction ID.
     pub tx_id: TxId,
-    /// Type of the public domain.
+    /// The entry type, which determines which digests are present.
     pub entry_type: EntryType,
-    /// Digest of the application's claims; 32 zero bytes for none. Absent in types 0 and 3.
+    /// Digest of the application's claims, or 32 zero bytes if there are none. `None` for entry types 0 and 3.
     pub claims_digest: Option<Digest>,
-    /// Digest of the commit evidence. Absent in types 0 and 2.
+    /// Digest of the commit evidence. `None` for entry types 0 and 2.
     pub commit_evidence_digest: Option<Digest>,
     /// The writes to public maps.
     pub public: WriteSet,
-    /// The encrypted private domain; empty if no private map was written.
+    /// The encrypted private domain, which is empty if no private map was written.
     pub private: &'a [u8],
-    /// Latest transaction that this one depends on, as CCF 1 recorded it; 0 since then.
+    /// The latest transaction on which this transaction depends, as recorded by CCF 1. Always 0 in later versions.
     pub(crate) max_conflict_version: u64,
     bytes: &'a [u8],
     public_domain: &'a [u8],
@@ -32,25 +32,25 @@ pub struct Entry<'a> {
 
 /// Decodes an entry, which must span all of `bytes`.
 ///
-/// Accepts exactly the entries that CCF writes since release 1.0: maps and keys in ascending order without duplicates,
-/// no reads, and the same seqno in the IV and in the public domain.
+/// Accepts exactly the entries that CCF has written since version 1.0. Maps and keys must be in ascending order without
+/// duplicates, there must be no reads, and the IV and the public domain must have the same seqno.
 ///
 /// # Errors
-/// The first field that deviates.
+/// Fails at the first field that violates the format.
 pub fn decode(bytes: &[u8]) -> Result<Entry<'_>> {
     let mut public = WriteSet::default();
     let entry = visit(bytes, &mut collect(&mut public))?;
     Ok(Entry { public, ..entry })
 }
 
-/// Receives a write: the name of its map, the key, and the value or `None` for a removal.
+/// A callback that receives a write's map name, key and value. The value is `None` for a removal.
 type Visitor<'v, 'a> = &'v mut dyn FnMut(&'a str, &'a [u8], Option<&'a [u8]>) -> Result;
 
-/// Decodes an entry like [`decode`], but passes its public writes to `visitor`, and leaves [`Entry::public`] empty. This is
-/// for entries of which a single write is needed. Whether a key is both written and removed is not checked.
+/// Decodes an entry like [`decode`], but passes its public writes to `visitor` and leaves [`Entry::public`] empty. Use
+/// this when only a single write is needed. It does not check whether a key is both written and removed.
 ///
 /// # Errors
-/// As [`decode`], and those of `visitor`.
+/// Fails in the same cases as [`decode`], or if `visitor` fails.
 pub fn visit<'a>(bytes: &'a [u8], visitor: Visitor<'_, 'a>) -> Result<Entry<'a>> {
     let mut cursor = Cursor::new(bytes);
     let header = Header::from_bytes(cursor.array::<HEADER_LEN>("entry header")?)?;
@@ -85,20 +85,21 @@ impl<'a> Entry<'a> {
         self.bytes
     }
 
-    /// Returns SHA-256 of the entry.
+    /// Returns the entry's SHA-256 digest.
     #[must_use]
     pub fn write_set_digest(&self) -> Digest {
         sha256(self.bytes)
     }
 
-    /// Returns the leaf of the transaction in the Merkle tree: the digest of the entry, followed by the digests that
-    /// its type has. (Type 2 follows CCF's nodes; its Python package does not read ledgers of that type.)
+    /// Returns the transaction's Merkle leaf, which is computed from the entry's digest followed by whichever digests
+    /// its entry type has. Type 2 is handled as CCF's nodes handle it, because CCF's Python package cannot read ledgers
+    /// of that type.
     #[must_use]
     pub fn leaf(&self) -> Digest {
         self.leaf_from(&self.write_set_digest())
     }
 
-    /// Computes [`Entry::leaf`] from the known digest of the entry.
+    /// Computes [`Entry::leaf`] from an already known entry digest.
     fn leaf_from(&self, write_set: &Digest) -> Digest {
         match (&self.commit_evidence_digest, &self.claims_digest) {
             (Some(evidence), Some(claims)) => super::leaf(write_set, evidence, claims),
@@ -107,10 +108,11 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// Decrypts the private writes and returns all writes of the transaction. This authenticates the whole entry.
+    /// Decrypts the private writes and returns all of the transaction's writes. This also authenticates the whole
+    /// entry.
     ///
     /// # Errors
-    /// There is no secret for the seqno, it is a wrong one, or the entry was modified.
+    /// Fails if no secret covers the seqno, the secret is wrong, or the entry was modified.
     pub fn open(&self, secrets: &LedgerSecrets) -> Result<WriteSet> {
         let mut writes = self.public.clone();
         let plain = self.open_private(secrets)?;
@@ -118,10 +120,10 @@ impl<'a> Entry<'a> {
         Ok(writes)
     }
 
-    /// Decrypts the private writes and returns only these. This authenticates the whole entry.
+    /// Decrypts and returns only the private writes. This also authenticates the whole entry.
     ///
     /// # Errors
-    /// As [`Entry::open`].
+    /// Fails in the same cases as [`Entry::open`].
     pub fn private_writes(&self, secrets: &LedgerSecrets) -> Result<WriteSet> {
         let plain = self.open_private(secrets)?;
         let mut writes = WriteSet::default();
@@ -177,7 +179,8 @@ impl PublicDomain {
 
 const CONFLICTS: &str = "max conflict version";
 
-/// CCF 1 recorded an earlier transaction here. Since 2.0, which introduced commit evidence, the field is always 0.
+/// Validates the max conflict version. CCF 1 recorded a preceding transaction's seqno in this field. Since CCF 2.0,
+/// which introduced commit evidence, it is always 0.
 fn conflicts(entry_type: EntryType, seqno: u64, conflicts: u64) -> Result<u64> {
     match conflicts {
         0 => Ok(0),
@@ -187,7 +190,7 @@ fn conflicts(entry_type: EntryType, seqno: u64, conflicts: u64) -> Result<u64> {
     }
 }
 
-/// Returns the transaction id from the IV, whose seqno must equal the version.
+/// Parses the transaction ID from the IV. The IV's seqno must equal the `version` in the public domain.
 fn tx_id(iv: [u8; 12], version: u64) -> Result<TxId> {
     let mut cursor = Cursor::new(&iv);
     let seqno = cursor.u64("seqno in the IV")?;
@@ -205,7 +208,7 @@ fn tx_id(iv: [u8; 12], version: u64) -> Result<TxId> {
     Ok(TxId::new(view, seqno))
 }
 
-/// Returns a visitor that adds the writes of an entry to a write set.
+/// Returns a visitor that adds an entry's writes to `writes`.
 fn collect(writes: &mut WriteSet) -> impl FnMut(&str, &[u8], Option<&[u8]>) -> Result {
     move |map: &str, key: &[u8], value: Option<&[u8]>| {
         if value.is_none() && writes.get(map, key).is_some() {
@@ -220,7 +223,7 @@ fn collect(writes: &mut WriteSet) -> impl FnMut(&str, &[u8], Option<&[u8]>) -> R
     }
 }
 
-/// Reads map records up to the end.
+/// Reads serialised maps until the input is exhausted.
 fn read_maps<'a>(cursor: &mut Cursor<'a>, public: bool, visitor: Visitor<'_, 'a>) -> Result {
     let mut previous = "";
     while !cursor.is_empty() {
@@ -257,7 +260,7 @@ fn read_map<'a>(cursor: &mut Cursor<'a>, name: &'a str, visitor: Visitor<'_, 'a>
     Ok(())
 }
 
-/// Reads a count and that many keys, which must ascend.
+/// Reads a count followed by that many keys, which must be in ascending order.
 fn read_keys<'a>(cursor: &mut Cursor<'a>, mut each: impl FnMut(&mut Cursor<'a>, &'a [u8]) -> Result) -> Result<u64> {
     let count = cursor.u64("number of keys")?;
     let mut previous: Option<&[u8]> = None;

@@ -48,7 +48,7 @@ fn secrets() -> LedgerSecrets {
     LedgerSecrets::from_keys([(1, AesKey::from_bytes([7; 32]).unwrap())]).unwrap()
 }
 
-/// Builds an entry of any type around the records of public maps.
+/// Builds an entry of type `kind` from serialised public maps.
 fn entry_of(kind: u8, digests: &[[u8; 32]], maps: &[u8]) -> Vec<u8> {
     let mut domain = vec![kind];
     domain.extend_from_slice(&9u64.to_le_bytes());
@@ -68,7 +68,7 @@ fn framed(text: &str) -> Vec<u8> {
     [&(text.len() as u64).to_le_bytes(), text.as_bytes()].concat()
 }
 
-/// Builds a map record that writes and removes these keys.
+/// Builds a serialised map that writes the keys in `written` and removes the keys in `removed`.
 fn map(name: &str, written: &[&str], removed: &[&str]) -> Vec<u8> {
     let count = |keys: &[&str]| (keys.len() as u64).to_le_bytes().to_vec();
     let written_keys: Vec<u8> = written
@@ -182,7 +182,7 @@ fn another_secret_or_a_changed_entry_does_not_open() {
     }
 }
 
-/// Generates few names, so that keys collide; some maps are private.
+/// Generates write sets with both public and private maps, using few names so that keys collide.
 fn write_sets() -> impl Strategy<Value = WriteSet> {
     let value = prop::option::of(prop::collection::vec(any::<u8>(), 0..40));
     let change = ("(public:)?[a-c]{1,2}", prop::collection::vec(any::<u8>(), 0..3), value);

@@ -1,4 +1,4 @@
-//! COSE receipts (CCF profile), and the ledger entry that a receipt proves.
+//! COSE receipts (CCF profile), and verification of the ledger entry that a receipt proves.
 
 use coset::{CoseSign1, Label, TaggedCborSerializable, cbor::Value};
 use crypto::{
@@ -15,25 +15,25 @@ use crate::{
     merkle::Step,
 };
 
-/// Header label of the verifiable data structure, and its value for a CCF ledger.
+/// Header label for the verifiable data structure, and the value that identifies a CCF ledger.
 const VDS: (i64, i64) = (395, 2);
 
-/// Header label of its proofs, and the label of inclusion proofs within.
+/// Header label for the verifiable data structure's proofs, and the label for inclusion proofs within that header.
 const VDP: (i64, i64) = (396, -1);
 
-/// The header with the id of the signing key.
+/// Field name reported in errors about the header that holds the signing key's ID.
 pub(super) const SIGNER: &str = "kid of the COSE receipt";
 
-/// Name of the unprotected header with endorsements of earlier service identities, see [`attach_to_cose`]. Each one is a
-/// COSE_Sign1 message whose payload is the endorsed public key. The current service signs the first, and each endorsed key
-/// the next; the last endorsed key signed the receipt.
+/// Name of the unprotected header that holds endorsements of previous service identities (see [`attach_to_cose`]). Each
+/// endorsement is a COSE_Sign1 message whose payload is the endorsed public key. The current service signs the first
+/// endorsement, each endorsed key signs the next, and the last endorsed key signed the receipt.
 pub const SERVICE_ENDORSEMENTS: &str = "service_endorsements";
 
-/// Creates a COSE receipt (CCF profile): the service's signature over the root, with an inclusion proof in the
-/// unprotected header. `signature` is the COSE message of the signature transaction that covers the transaction.
+/// Creates a COSE receipt (CCF profile), which is the service's signature over the root with an inclusion proof in the
+/// unprotected header. `signature` is the COSE message from the signature transaction that covers the transaction.
 ///
 /// # Errors
-/// `signature` is not a COSE_Sign1 message, or the transaction has no claims digest (types 0 and 3).
+/// Fails if `signature` is not a COSE_Sign1 message, or if the transaction has no claims digest (entry types 0 and 3).
 pub fn cose_receipt(signature: &[u8], components: &Components, proof: &[Step]) -> Result<Vec<u8>> {
     let missing = || LedgerError::malformed("claims digest", "a COSE receipt requires this field");
     let claims = components.claims_digest.as_ref().ok_or_else(missing)?;
@@ -58,24 +58,24 @@ pub fn cose_receipt(signature: &[u8], components: &Components, proof: &[Step]) -
     )?)
 }
 
-/// The content of a verified COSE receipt.
+/// The contents of a verified COSE receipt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CoseReceipt {
-    /// The transaction.
+    /// ID of the transaction that the receipt proves.
     pub tx_id: kv::TxId,
     /// The signed Merkle root.
     pub root: Digest,
-    /// Digest of the application's claims; zeros for none.
+    /// Digest of the application's claims, or zeros if there are none.
     pub claims_digest: Digest,
 }
 
-/// Verifies a COSE receipt with the certificate of the service that signed it, or of a later one whose endorsements
-/// ([`SERVICE_ENDORSEMENTS`]) lead to the signing key. Services of CCF since 8.0 can have a second certificate, with an ML-DSA
-/// key, which verifies the receipts that are signed with it.
+/// Verifies a COSE receipt against the certificate of the service that signed it, or of a later service whose
+/// endorsements ([`SERVICE_ENDORSEMENTS`]) lead to the signing key. Since CCF 8.0, a service can have a second
+/// certificate with an ML-DSA key, which verifies the receipts signed with that key.
 ///
 /// # Errors
-/// A missing or unexpected header, a malformed or second proof, or a signature that is not by the service over the
-/// computed root.
+/// Fails if a header is missing or unexpected, if the proof is malformed or there is more than one, or if the signature
+/// is not the service's signature over the computed root.
 pub fn verify_cose_receipt(receipt: &[u8], service: &Certificate) -> Result<CoseReceipt> {
     match MlDsaKey::from_spki_der(service.spki_der()) {
         Ok(key) => verify_with(receipt, key, MlDsaKey::from_spki_der),
@@ -83,7 +83,7 @@ pub fn verify_cose_receipt(receipt: &[u8], service: &Certificate) -> Result<Cose
     }
 }
 
-/// Parses the DER of an endorsed key.
+/// A function that parses an endorsed public key from DER.
 type ParseKey<K> = fn(&[u8]) -> crypto::Result<K>;
 
 fn verify_with<K: Verifier>(receipt: &[u8], service: K, parse: ParseKey<K>) -> Result<CoseReceipt> {
@@ -110,7 +110,8 @@ fn verify_with<K: Verifier>(receipt: &[u8], service: K, parse: ParseKey<K>) -> R
     })
 }
 
-/// Returns the key to which the endorsements lead from that of the current service, up to the one named `kid`.
+/// Follows the endorsement chain from the `current` service key, and returns the key reached. Stops early at the key
+/// whose ID is `kid`.
 fn follow_endorsements<K: Verifier>(current: K, kid: &str, endorsements: &[Vec<u8>], parse: ParseKey<K>) -> Result<K> {
     let mut key = current;
     for endorsement in endorsements.iter().take(MAX_ENDORSEMENTS) {
@@ -124,10 +125,10 @@ fn follow_endorsements<K: Verifier>(current: K, kid: &str, endorsements: &[Vec<u
     Ok(key)
 }
 
-/// Returns the leaf inputs of a COSE receipt without verifying it.
+/// Returns a COSE receipt's leaf components without verifying the receipt.
 ///
 /// # Errors
-/// This is not a COSE receipt, or it has a malformed or second proof.
+/// Fails if `receipt` is not a COSE receipt, or if its proof is malformed or there is more than one.
 pub fn cose_components(receipt: &[u8]) -> Result<Components> {
     let proof = inclusion_proof(&decode_message(receipt)?)?;
     Ok(Components {
@@ -137,11 +138,11 @@ pub fn cose_components(receipt: &[u8]) -> Result<Components> {
     })
 }
 
-/// Adds byte strings to the unprotected header of a COSE receipt, under `name`. The signature does not cover them, and
-/// other verifiers ignore them.
+/// Adds byte strings to a COSE receipt's unprotected header, under `name`. The signature does not cover them, and other
+/// verifiers ignore them.
 ///
 /// # Errors
-/// This is not a COSE_Sign1 message.
+/// Fails if `receipt` is not a COSE_Sign1 message.
 pub fn attach_to_cose(receipt: &[u8], name: &str, items: &[Vec<u8>]) -> Result<Vec<u8>> {
     let mut message = decode_message(receipt)?;
     let label = Label::Text(name.to_owned());
@@ -151,10 +152,10 @@ pub fn attach_to_cose(receipt: &[u8], name: &str, items: &[Vec<u8>]) -> Result<V
     message.to_tagged_vec().map_err(|error| malformed(error.to_string()))
 }
 
-/// Returns the byte strings that [`attach_to_cose`] added under `name`; empty if there are none.
+/// Returns the byte strings that [`attach_to_cose`] added under `name`, or an empty list if there are none.
 ///
 /// # Errors
-/// This is not a COSE_Sign1 message, or the header has another type.
+/// Fails if `receipt` is not a COSE_Sign1 message, or if the header is not a list of byte strings.
 pub fn attached_to_cose(receipt: &[u8], name: &str) -> Result<Vec<Vec<u8>>> {
     let message = decode_message(receipt)?;
     let label = Label::Text(name.to_owned());
@@ -182,7 +183,7 @@ fn header(headers: &coset::Header, label: i64) -> Option<&Value> {
         .map(|(_, value)| value)
 }
 
-/// Returns the only inclusion proof of a receipt.
+/// Returns a receipt's inclusion proof, of which there must be exactly one.
 fn inclusion_proof(message: &CoseSign1) -> Result<InclusionProof> {
     let proof = header(&message.unprotected, VDP.0)
         .and_then(only_proof)
@@ -201,21 +202,21 @@ fn only_proof(proofs: &Value) -> Option<&[u8]> {
     }
 }
 
-// The entry of a receipt, through the write set digest in the leaf.
+// Links a receipt to its ledger entry through the write set digest in the leaf.
 
 impl Components {
-    /// Returns the transaction that the commit evidence names.
+    /// Returns the transaction ID from the commit evidence.
     ///
     /// # Errors
-    /// Malformed commit evidence.
+    /// Fails if the commit evidence is malformed.
     pub fn tx_id(&self) -> Result<TxId> {
         evidence_tx_id(&self.commit_evidence)
     }
 
-    /// Decodes the ledger entry of the transaction, which contains all its writes to public tables.
+    /// Verifies and decodes the transaction's ledger entry, which contains all of its writes to public tables.
     ///
     /// # Errors
-    /// [`LedgerError::Differs`] unless `bytes` are the entry from which the leaf was computed.
+    /// Returns [`LedgerError::Differs`] unless `bytes` is the entry from which the leaf was computed.
     pub fn read_entry<'a>(&self, bytes: &'a [u8]) -> Result<Entry<'a>> {
         let expected = self.write_set_digest;
         let got = sha256(bytes);

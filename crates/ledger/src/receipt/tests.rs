@@ -1,6 +1,6 @@
 use super::*;
 
-/// Leaf and path of a receipt from a CCF node (transaction 2.28).
+/// Uses a receipt recorded from a CCF node (transaction 2.28).
 #[test]
 fn leaf_and_path_of_a_recorded_receipt() {
     let receipt: Receipt = serde_json::from_str(

@@ -9,7 +9,8 @@ use crate::{LedgerError, Result, tables};
 /// A value in [`tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET`]: a link from a ledger secret to the previous one.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoricalSecret {
-    /// First seqno under the new secret; absent for a rekey, where it is the seqno after this write.
+    /// First seqno that the new secret encrypts. Absent for a rekey, where the secret takes effect at the transaction
+    /// after this record.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_version: Option<u64>,
     /// The previous secret; absent in the first record of a service.
@@ -20,20 +21,20 @@ pub struct HistoricalSecret {
 /// A ledger secret, encrypted with the next one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PreviousSecret {
-    /// Base64 of tag, IV and ciphertext.
+    /// Base64-encoded GCM tag, IV and ciphertext.
     pub encrypted_data: String,
-    /// Seqno of the previous record.
+    /// Seqno at which the previous record of the secret chain was written.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub previous_secret_stored_version: Option<u64>,
-    /// First seqno under this secret.
+    /// First seqno that this secret encrypts.
     pub version: u64,
 }
 
 impl PreviousSecret {
-    /// Encrypts `previous`, which applied from `version` on, with the `next` secret. `iv` must be random.
+    /// Encrypts `previous`, the secret that took effect at `version`, with the `next` secret. `iv` must be random.
     ///
     /// # Errors
-    /// None that the input could cause.
+    /// Fails only on an internal encryption error, never because of the input.
     pub fn seal(
         (version, previous): (u64, &AesKey),
         next: &AesKey,
@@ -47,10 +48,10 @@ impl PreviousSecret {
         })
     }
 
-    /// Decrypts the secret with the next one.
+    /// Decrypts this secret with its successor, `next`.
     ///
     /// # Errors
-    /// A malformed value, or a wrong secret.
+    /// Fails if the value is malformed or `next` is the wrong key.
     pub fn open(&self, next: &AesKey) -> Result<AesKey> {
         let blob = BASE64_STANDARD
             .decode(&self.encrypted_data)
@@ -65,18 +66,18 @@ impl PreviousSecret {
 }
 
 impl HistoricalSecret {
-    /// Parses a value of the table.
+    /// Parses a record from its JSON table value.
     ///
     /// # Errors
-    /// The JSON has another structure.
+    /// Fails if the JSON does not have the expected structure.
     pub fn from_json(json: &[u8]) -> Result<Self> {
         serde_json::from_slice(json).map_err(|error| malformed(&error.to_string()))
     }
 
-    /// Returns the record in the writes of a transaction, if any.
+    /// Returns the secret chain record in a transaction's writes, if there is one.
     ///
     /// # Errors
-    /// As [`HistoricalSecret::from_json`].
+    /// See [`HistoricalSecret::from_json`].
     pub fn in_writes(writes: &WriteSet) -> Result<Option<Self>> {
         let written = writes
             .get(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET, &UNIT_KEY)
@@ -84,26 +85,26 @@ impl HistoricalSecret {
         written.map(|json| Self::from_json(json)).transpose()
     }
 
-    /// Returns the value of the table in CCF's format.
+    /// Serialises the record as a table value in CCF's format.
     ///
     /// # Errors
-    /// None that the fields could cause.
+    /// Fails only on an internal serialiser error, never because of the field values.
     pub fn to_json(&self) -> Result<Vec<u8>> {
         serde_json::to_vec(self).map_err(|error| malformed(&error.to_string()))
     }
 
-    /// Returns whether the new secret applies from the next transaction on.
+    /// Returns whether this record is a rekey, whose new secret takes effect at the next transaction.
     #[must_use]
     pub fn is_rekey(&self) -> bool {
         self.next_version.is_none() && self.previous_ledger_secret.is_some()
     }
 
-    /// Returns the first seqno under the previous secret.
+    /// Returns the first seqno that the previous secret encrypts.
     pub(crate) fn previous_version(&self) -> Option<u64> {
         self.previous_ledger_secret.as_ref().map(|previous| previous.version)
     }
 
-    /// Returns whether `next` decrypts this record, and its content is `previous`.
+    /// Returns whether decrypting this record with `next` yields the secret `previous`.
     #[must_use]
     pub fn links(&self, previous: &Secret, next: &AesKey) -> bool {
         let sealed = self
@@ -113,7 +114,7 @@ impl HistoricalSecret {
         sealed.is_some_and(|sealed| sealed.open(next).is_ok_and(|key| key == *previous.key()))
     }
 
-    /// Returns the first seqno under the secret that this record introduces, if it was written at `seqno`.
+    /// Returns the seqno at which this record's new secret takes effect, given that the record was written at `seqno`.
     #[must_use]
     pub fn introduces(&self, seqno: u64) -> u64 {
         self.next_version.unwrap_or_else(|| seqno.saturating_add(1))
@@ -124,11 +125,12 @@ fn malformed(reason: &str) -> LedgerError {
     LedgerError::malformed(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET, reason)
 }
 
-/// Recovers all secrets of a service from the latest one and all records of the chain (each with its seqno, oldest
-/// first).
+/// Recovers all of a service's ledger secrets by decrypting the secret chain backwards from `latest`.
+///
+/// `records` must contain every record of the chain with its seqno, oldest first.
 ///
 /// # Errors
-/// There are no records, a record does not continue the previous one, or one cannot be decrypted.
+/// Fails if `records` is empty, a record does not follow from its predecessor, or a record cannot be decrypted.
 pub fn decrypt_chain(latest: AesKey, records: &[(u64, HistoricalSecret)]) -> Result<LedgerSecrets> {
     check_chain(records)?;
     let (seqno, last) = records.last().ok_or_else(|| malformed("there is no record"))?;
@@ -140,7 +142,7 @@ pub fn decrypt_chain(latest: AesKey, records: &[(u64, HistoricalSecret)]) -> Res
         .rev()
         .map_while(|(_, record)| record.previous_ledger_secret.as_ref())
     {
-        // A repeated record leads to a secret that is already known.
+        // Skip repeated records, whose secret has already been decrypted.
         if previous.version < known {
             next = previous.open(&next)?;
             known = previous.version;
@@ -153,17 +155,19 @@ pub fn decrypt_chain(latest: AesKey, records: &[(u64, HistoricalSecret)]) -> Res
 /// Renamed to [`decrypt_chain`].
 ///
 /// # Errors
-/// As [`decrypt_chain`].
+/// See [`decrypt_chain`].
 #[deprecated(note = "renamed to decrypt_chain")]
 pub fn unwind(latest: AesKey, records: &[(u64, HistoricalSecret)]) -> Result<LedgerSecrets> {
     decrypt_chain(latest, records)
 }
 
-/// Checks that each record names the secret that the previous record introduced, or repeats that record, as CCF
-/// services do when they are opened again. Needs no secret.
+/// Checks that the records form an unbroken secret chain, without decrypting them.
+///
+/// Each record must either refer to the secret that its predecessor introduced, or repeat its predecessor, as happens
+/// when a CCF service is reopened.
 ///
 /// # Errors
-/// The first record that breaks the chain.
+/// Fails at the first record that breaks the chain.
 pub fn check_chain(records: &[(u64, HistoricalSecret)]) -> Result {
     for ((seqno, earlier), (later_seqno, later)) in records.iter().zip(records.iter().skip(1)) {
         let expected = earlier.introduces(*seqno);

@@ -2,14 +2,13 @@
 
 pub(super) const P: u32 = (1 << 31) - 1;
 
-/// Returns whether a number is an element of the field.
 pub(super) fn contains(a: u32) -> bool {
     a < P
 }
 
-/// Reduces a number.
+/// Reduces `a` modulo `P`.
 pub(super) fn reduce(a: u64) -> u32 {
-    // The remainder is below 2^31.
+    // The remainder is below 2^31, so the cast is lossless.
     (a % u64::from(P)) as u32
 }
 
@@ -25,9 +24,9 @@ pub(super) fn mul(a: u32, b: u32) -> u32 {
     reduce(u64::from(a) * u64::from(b))
 }
 
-/// Returns the inverse of an element; 0 for 0, which has none.
+/// Returns the multiplicative inverse of a field element. Zero has no inverse and maps to zero.
 pub(super) fn invert(a: u32) -> u32 {
-    // Fermat's little theorem: a^(p - 2).
+    // By Fermat's little theorem, the inverse is a^(p - 2).
     let mut power = 1;
     let mut square = a;
     let mut exponent = P - 2;

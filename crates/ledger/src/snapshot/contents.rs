@@ -1,4 +1,4 @@
-//! Seals the state as a snapshot.
+//! Serialises and encrypts the key-value state as a snapshot.
 
 use std::{fmt, io::Write};
 
@@ -16,22 +16,22 @@ use crate::{
     secrets::LedgerSecrets,
 };
 
-/// Bytes between the header and the public domain: tag, IV, length.
+/// Number of bytes between the header and the public domain: GCM tag, IV and public domain length.
 const PREFIX_LEN: u64 = 16 + 12 + 8;
 
-/// Bytes of the public domain before the view history: type, seqno, max conflict version, leaf and its length, length
-/// of the view history.
+/// Size in bytes of the public domain's fields before the view history: entry type, seqno, max conflict version, leaf
+/// length, leaf and view history length.
 const FACTS_LEN: u64 = 1 + 8 + 8 + 8 + 32 + 8;
 
 /// The contents of a snapshot.
 #[derive(Clone, Copy)]
 pub struct Contents<'a> {
-    /// The state, whose last transaction must be a signature.
+    /// The state to snapshot. Its last transaction must be a signature transaction.
     pub state: &'a State,
-    /// The leaf of that transaction in the Merkle tree.
+    /// Merkle leaf of the last transaction in `state`.
     pub leaf: Digest,
-    /// The first transaction of each view, oldest first. Views without transactions, and views after that of the state,
-    /// may be included.
+    /// The first transaction of each view, oldest first. The list may include empty views, and views later than the
+    /// state's view.
     pub view_history: &'a [TxId],
 }
 
@@ -44,12 +44,12 @@ impl fmt::Debug for Contents<'_> {
 }
 
 impl<'a> Contents<'a> {
-    /// Makes the first of two passes, which determines the lengths and the tag in the header. Nothing is written, and
-    /// memory holds one piece at a time.
+    /// Runs the first of two serialisation passes, which computes the lengths and GCM tag for the header. The pass
+    /// writes nothing and holds only one block in memory at a time.
     ///
     /// # Errors
-    /// The state does not end with a signature, the view history does not match it, there is no ledger secret for it,
-    /// or it exceeds the format.
+    /// Fails if the state does not end with a signature transaction, does not match the view history, has no ledger
+    /// secret, or is too large for the file format.
     pub fn seal(self, secrets: &LedgerSecrets) -> Result<Sealed<'a>> {
         let tx_id = self.state.tx_id();
         frontier(self.state, self.leaf)?;
@@ -80,7 +80,8 @@ impl<'a> Contents<'a> {
     }
 }
 
-/// Checks the views of all transactions in the state, since the snapshot contains their seqnos only.
+/// Checks that every transaction ID in the state agrees with the view history. A snapshot stores only seqnos, so
+/// readers derive the views from that history.
 fn check_views(state: &State, views: &Views) -> Result {
     let check = |tx_id: TxId| match views.of(tx_id.seqno)? {
         expected if expected == tx_id => Ok(()),
@@ -92,7 +93,7 @@ fn check_views(state: &State, views: &Views) -> Result {
     })
 }
 
-/// A snapshot with known lengths and tag.
+/// A snapshot whose lengths and GCM tag have been computed, ready to be written.
 pub struct Sealed<'a> {
     seqno: u64,
     leaf: Digest,
@@ -100,7 +101,7 @@ pub struct Sealed<'a> {
     maps: Vec<MapRecord<'a>>,
     key: AesKey,
     public_len: u64,
-    /// Bytes after the header.
+    /// Size of the entry in bytes, excluding the header.
     size: u64,
     tag: [u8; 16],
 }
@@ -115,17 +116,17 @@ impl fmt::Debug for Sealed<'_> {
 }
 
 impl Sealed<'_> {
-    /// Returns the size of the entry, which is the file without the receipt.
+    /// Returns the size of the snapshot entry in bytes, which is the file size without the receipt.
     #[must_use]
     pub fn size(&self) -> u64 {
         self.size + HEADER_LEN as u64
     }
 
-    /// Makes the second pass: writes the entry in pieces of 64 KiB and returns its SHA-256, computed from the written
-    /// bytes and not by reading the file.
+    /// Runs the second serialisation pass, which writes the entry in 64 KiB blocks. Returns the entry's SHA-256 digest,
+    /// computed while writing rather than by reading the file back.
     ///
     /// # Errors
-    /// The writer fails.
+    /// Fails if writing to `out` fails.
     pub fn write(&self, out: &mut impl Write) -> Result<Digest> {
         let mut hasher = Hasher::default();
         let mut put = |piece: &[u8]| {
@@ -151,7 +152,7 @@ impl Sealed<'_> {
         Ok(hasher.finish())
     }
 
-    /// Passes both domains to `out`, the private one encrypted, and returns the tag.
+    /// Streams the public domain and the encrypted private domain to `out`, and returns the GCM tag.
     fn pass(&self, out: &mut dyn FnMut(&[u8]) -> Result) -> Result<[u8; 16]> {
         let mut pieces = PieceWriter::new(self.key.gcm_stream(&snapshot_iv(self.seqno))?, out);
         pieces.put(&[EntryType::Snapshot as u8])?;

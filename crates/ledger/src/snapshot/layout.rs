@@ -1,4 +1,4 @@
-//! The maps of a snapshot: their serialisation, and how they are read, hashed and checked.
+//! Serialises, reads, hashes and validates the maps in a snapshot.
 
 use std::{
     io::{self, Read},
@@ -14,7 +14,7 @@ use kv::{Map, RestoreError, State, StateBuilder};
 use super::{FieldReader, PIECE, malformed, padding, views::Views};
 use crate::{LedgerError, Result, tables};
 
-/// Maximum number of queued pieces.
+/// Maximum number of blocks queued for the hashing thread.
 const MAX_QUEUED: usize = 16;
 
 /// A map with the serialised length of its entries.
@@ -42,7 +42,7 @@ impl<'a> MapRecord<'a> {
         kv::is_public(self.name)
     }
 
-    /// Returns the length of the map's record.
+    /// Returns the serialised length of the map in bytes.
     pub(super) fn len(&self) -> u64 {
         24 + self.name.len() as u64 + self.entries_len
     }
@@ -63,7 +63,7 @@ impl<'a> MapRecord<'a> {
     }
 }
 
-/// Collects fields into pieces, which are encrypted or authenticated and then written.
+/// Buffers fields into blocks and writes them out. Public blocks are authenticated, and private blocks are encrypted.
 pub(super) struct PieceWriter<'o> {
     piece: Zeroizing<Vec<u8>>,
     gcm: GcmStream,
@@ -88,7 +88,7 @@ impl<'o> PieceWriter<'o> {
         Ok(())
     }
 
-    /// Flushes the last piece and returns the tag.
+    /// Flushes the last block and returns the GCM tag.
     pub(super) fn finish(mut self) -> Result<[u8; 16]> {
         self.pass_on()?;
         Ok(self.gcm.finish())
@@ -129,9 +129,9 @@ impl<'o> PieceWriter<'o> {
     }
 }
 
-// Hashing on a thread of its own.
+// Background hashing.
 
-/// SHA-256 of the bytes read, computed by a separate thread: without SHA instructions, hashing takes longer than all
+/// Computes a SHA-256 digest on a background thread. On CPUs without SHA instructions, hashing takes longer than all
 /// other work on a snapshot.
 #[derive(Default)]
 pub(super) struct Hashing {
@@ -155,7 +155,7 @@ impl Hashing {
         let piece = mem::replace(&mut self.piece, Vec::with_capacity(PIECE));
         self.thread = self.thread.take().or_else(|| HashThread::start(self.local.clone()));
         match &self.thread {
-            // If the thread has ended, `finish` reports it.
+            // A failed send means that the hashing thread has exited, which `finish` reports.
             Some(thread) => drop(thread.pieces.send(piece)),
             None => self.local.update(&piece),
         }
@@ -176,7 +176,8 @@ impl Hashing {
 }
 
 impl HashThread {
-    /// Starts a thread that continues from `hasher`; `None` if no thread can be created.
+    /// Spawns a thread that continues hashing from the state of `hasher`. Returns `None` if the thread cannot be
+    /// created.
     fn start(mut hasher: Hasher) -> Option<Self> {
         let (pieces, incoming) = sync_channel::<Vec<u8>>(MAX_QUEUED);
         let work = move || {
@@ -190,18 +191,19 @@ impl HashThread {
 
 // Reading.
 
-/// Builds the maps of a snapshot, or only checks them.
+/// Reads the maps of a snapshot, either to rebuild the state or only to validate them.
 pub(super) struct Maps {
     seqno: u64,
     views: Views,
     builder: StateBuilder,
-    /// Whether the maps are kept. Otherwise only the current one is, to detect duplicate keys.
+    /// Whether to retain all maps in memory. If not, only the map being read is held, to detect duplicate keys.
     keep: bool,
-    /// If the maps are not kept: the tables from which verification of a ledger can continue.
+    /// The tables needed to verify a ledger that starts after the snapshot. Collected only when `keep` is false.
     verified: StateBuilder,
 }
 
-/// Tables that state who may sign, and the chains that later transactions continue.
+/// The tables needed to verify a ledger that starts after a snapshot. They identify the permitted signers and hold the
+/// chains that later transactions extend.
 const VERIFIED: [&str; 10] = [
     tables::NODES_INFO,
     tables::NODES_ENDORSED_CERTIFICATES,
@@ -252,7 +254,7 @@ impl Maps {
             self.builder = StateBuilder::new(self.views.of(self.seqno)?);
         }
         let version = fields.u64("map version")?;
-        // CCF 1 has maps without any write, with version 0.
+        // CCF 1 snapshots include maps that were never written to, with version 0.
         let changed = self.views.of(if self.keep { version } else { version.max(1) })?;
         self.builder.map(name, changed).map_err(refused)?;
         let is_verified = !self.keep && VERIFIED.contains(&name);
@@ -267,7 +269,7 @@ impl Maps {
         while fields.left() > end {
             self.entry(fields, is_verified)?;
         }
-        // An entry extends beyond the end of its map.
+        // Reject an entry that extends past the declared end of its map.
         if fields.left() < end {
             return Err(malformed(format_args!(
                 "the entries of map {name:?} exceed its declared length"
@@ -279,13 +281,13 @@ impl Maps {
     fn entry(&mut self, fields: &mut FieldReader<impl Read>, is_verified: bool) -> Result {
         let len = fields.u64("key length")?;
         let key = fields.padded(len, "key")?;
-        // The declared length includes the version.
+        // The declared value length includes the 8-byte version.
         let len = fields.u64("value length")?;
         let len = len
             .checked_sub(8)
             .ok_or_else(|| LedgerError::differs("value length", "at least 8", len))?;
         let version = fields.u64("value version")?;
-        // CCF 1 and 2 keep removed keys, without a value and with the negated version of the removal.
+        // CCF 1 and 2 store removed keys as tombstones, with no value and the negated version of the removal.
         if !self.keep && len == 0 && version > u64::MAX / 2 {
             return self.views.of(version.wrapping_neg()).map(|_| ());
         }
@@ -300,12 +302,13 @@ impl Maps {
         self.builder.entry(key, value, written).map_err(refused)
     }
 
-    /// Returns the maps read so far, if they are kept.
+    /// Returns the maps read so far. They are complete only when `keep` is set.
     pub(super) fn so_far(&mut self) -> &State {
         self.builder.so_far()
     }
 
-    /// Returns the tables from which verification of a ledger can continue, if the maps are not kept.
+    /// Returns the tables needed to verify a ledger that starts after the snapshot. They are collected only when `keep`
+    /// is false.
     pub(super) fn into_verified(self) -> State {
         self.verified.finish()
     }
@@ -346,7 +349,7 @@ mod tests {
         }
     }
 
-    /// In particular not 32 zeros, which is the claims digest of most transactions.
+    /// A panic must not produce a default digest: 32 zero bytes is the claims digest of most transactions.
     #[test]
     fn a_panicked_thread_yields_an_error() {
         let (pieces, _incoming) = sync_channel(1);
@@ -380,7 +383,6 @@ mod tests {
         state
     }
 
-    /// Serialises all maps.
     fn lay(state: &State) -> Vec<u8> {
         let mut bytes = Vec::new();
         let mut take = |piece: &[u8]| {
@@ -405,8 +407,8 @@ mod tests {
         Ok(maps.finish().0)
     }
 
-    /// Checks that the encoding is unique: reading and serialising yields the same bytes, except for the order of
-    /// entries.
+    /// Asserts that the encoding is canonical: if `bytes` parses, serialising it again gives the same bytes, apart from
+    /// the order of entries.
     fn check(bytes: &[u8]) {
         if let Ok(state) = read(bytes) {
             let mut expected = lay(&state);
@@ -441,7 +443,7 @@ mod tests {
 
     #[test]
     fn excessive_lengths_are_errors() {
-        // Name, entries, a key and a value with a declared length of 2^63 bytes.
+        // Declare a length of 2^63 bytes for the map name, the entries, a key and a value in turn.
         let bytes = lay(&state());
         for at in [0, 24, 32, 48] {
             let mut bytes = bytes.clone();
@@ -449,7 +451,7 @@ mod tests {
             let error = read(&bytes).unwrap_err();
             assert!(matches!(error, LedgerError::Truncated { .. }), "{at}: {error}");
         }
-        // A domain may end between two maps.
+        // Truncating a domain at a map boundary leaves a valid, shorter domain.
         for length in 0..bytes.len() {
             if let Ok(shorter) = read(&bytes[..length]) {
                 assert_eq!(lay(&shorter), &bytes[..length]);

@@ -18,19 +18,19 @@ use crate::{
 
 /// A verified snapshot.
 pub struct Restored {
-    /// The state.
+    /// The key-value state stored in the snapshot.
     pub state: State,
-    /// Leaf of its last transaction, which is a signature.
+    /// Merkle leaf of the snapshot's last transaction, which is a signature transaction.
     pub leaf: Digest,
-    /// Merkle tree including that leaf; it holds the leaves since the previous signature.
+    /// The Merkle tree up to and including `leaf`. It retains the leaves since the previous signature.
     pub tree: Tree,
     /// First transaction of each non-empty view, oldest first.
     pub view_history: Vec<TxId>,
-    /// The given ledger secrets, and the one that a rekey introduced.
+    /// The ledger secrets passed by the caller, plus any secret that a rekey in the snapshot introduced.
     pub secrets: LedgerSecrets,
-    /// SHA-256 of the snapshot's entry, which the evidence claims.
+    /// SHA-256 digest of the snapshot entry, as recorded by the evidence transaction.
     pub digest: Digest,
-    /// Transaction that claims the digest of the snapshot.
+    /// The evidence transaction, which records the snapshot's digest.
     pub evidence: TxId,
 }
 
@@ -45,18 +45,20 @@ impl fmt::Debug for Restored {
     }
 }
 
-/// Reads and verifies a snapshot: its structure, that the receipt is for this entry and leads to the service, the GCM
-/// tag, and that the tree in the state is the signed one.
+/// Reads and verifies a snapshot.
 ///
-/// `secrets` are ledger secrets with known versions. `candidates` are keys that a rekey may have introduced, which the
-/// snapshot then states ([`LedgerSecrets::apply_record`]).
+/// The file must be well formed, its receipt must match the entry and chain to `service`, its GCM tag must be valid,
+/// and the Merkle tree in the state must be the tree that was signed.
 ///
-/// The private domain is decrypted only after receipt and tag are verified, so that an attacker cannot learn about it
-/// by modifying it and observing the behaviour. Memory holds the private domain in addition to the state.
+/// `secrets` are the ledger secrets whose versions are known. `candidates` are keys that a rekey recorded in the
+/// snapshot may have introduced (see [`LedgerSecrets::apply_record`]).
+///
+/// The private domain is decrypted only after the receipt and tag have been verified, so an attacker cannot learn its
+/// contents by modifying it and observing the outcome. The private domain is held in memory in addition to the state.
 ///
 /// # Errors
-/// A field deviates, or an I/O error. [`LedgerError::UnknownSecret`] and [`LedgerError::NoSecret`] mean that the
-/// snapshot is authentic, but the secrets do not belong to the ledger.
+/// Fails if a field is invalid or an I/O error occurs. [`LedgerError::UnknownSecret`] and [`LedgerError::NoSecret`]
+/// mean that the snapshot is authentic, but the secrets do not belong to this ledger.
 pub fn restore(
     name: SnapshotName,
     reader: impl Read,
@@ -67,12 +69,13 @@ pub fn restore(
     restore_if(name, reader, secrets, candidates, |scan| check_receipt(scan, service))
 }
 
-/// As [`restore`], also for a snapshot from before a recovery, when the service had another identity. The receipt of
-/// such a snapshot is verified with the certificate that the snapshot itself contains, so the caller must check that the
-/// ledger contains its evidence.
+/// Like [`restore`], but also accepts a snapshot from before a recovery, when the service had a different identity.
+///
+/// The receipt of such a snapshot is verified against the certificate stored in the snapshot itself, so the caller must
+/// check that the ledger contains the snapshot's evidence transaction.
 ///
 /// # Errors
-/// As [`restore`].
+/// See [`restore`].
 pub fn restore_of_any_identity(
     name: SnapshotName,
     reader: impl Read,
@@ -91,14 +94,13 @@ pub fn restore_of_any_identity(
     })
 }
 
-/// Returns the certificate of the service in a state.
 fn recorded_service(state: &State) -> Option<Certificate> {
     let info = &state.get(tables::SERVICE_INFO, &UNIT_KEY)?.value;
     let info: serde_json::Value = serde_json::from_slice(info).ok()?;
     Certificate::from_pem(info.get("cert")?.as_str()?).ok()
 }
 
-/// Restores a snapshot whose receipt `check` accepts. `check` returns the transaction of the evidence.
+/// Restores a snapshot, using `check` to verify its receipt and return the ID of the evidence transaction.
 fn restore_if(
     name: SnapshotName,
     reader: impl Read,
@@ -139,7 +141,7 @@ fn check_receipt(scan: &Scan, service: &Certificate) -> Result<TxId> {
     receipt.verify(scan.name, &scan.digest, service)
 }
 
-/// Adds the secret that the last record in the (public) state introduces.
+/// Returns `secrets` extended with the secret introduced by the latest secret chain record in the public state.
 fn follow(state: &State, secrets: &LedgerSecrets, candidates: &[AesKey]) -> Result<LedgerSecrets> {
     let mut secrets = secrets.clone();
     if let Some(stored) = state.get(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET, &UNIT_KEY) {
@@ -149,7 +151,7 @@ fn follow(state: &State, secrets: &LedgerSecrets, candidates: &[AesKey]) -> Resu
     Ok(secrets)
 }
 
-/// Verifies the tag over both domains before any decryption.
+/// Verifies the GCM tag over both domains, and only then returns a reader that decrypts the private domain.
 fn decrypt(
     streams: Vec<GcmStream>,
     keys: &[&AesKey],
@@ -157,7 +159,7 @@ fn decrypt(
     tag: &[u8; 16],
     private: Vec<Vec<u8>>,
 ) -> Result<PrivateReader> {
-    // The service claims this digest, so the secret is wrong, not the file.
+    // The receipt has already authenticated the file, so a failure here means that the secret is wrong.
     let unknown = || LedgerError::UnknownSecret {
         version: secret.version(),
     };
@@ -167,11 +169,11 @@ fn decrypt(
     Ok(PrivateReader::new(gcm.open(tag).map_err(|_| unknown())?, private))
 }
 
-/// An authenticated private domain, decrypted piece by piece as it is read, and freed after that.
+/// Reads an authenticated private domain, decrypting each block on demand and freeing it once consumed.
 struct PrivateReader {
     opened: GcmOpened,
     pieces: VecDeque<Zeroizing<Vec<u8>>>,
-    /// Number of bytes read of the first piece, which is decrypted unless this is 0.
+    /// Number of bytes consumed from the first block. That block is still encrypted while this is 0.
     read: usize,
 }
 
@@ -207,8 +209,8 @@ impl Read for PrivateReader {
     }
 }
 
-/// Returns the Merkle tree including `leaf`, that of the last transaction in the state: a signature transaction, which
-/// wrote the tree that it signed.
+/// Rebuilds the Merkle tree up to and including `leaf`, the leaf of the last transaction in `state`. That transaction
+/// must be a signature transaction, which stores the tree that it signed.
 pub(super) fn frontier(state: &State, leaf: Digest) -> Result<Tree> {
     let last = state.tx_id();
     let written = |table: &'static str| match state.get(table, &UNIT_KEY) {
@@ -217,7 +219,8 @@ pub(super) fn frontier(state: &State, leaf: Digest) -> Result<Tree> {
             "the last transaction, {last}, is not a signature because it did not write {table}"
         ))),
     };
-    // Since CCF 7.0, the service can be the only signer; this value is then from an earlier transaction.
+    // Since CCF 7.0, the service can be the only signer, in which case any node signature in the state is left over
+    // from an older transaction.
     let json = match (written(tables::SIGNATURES), written(tables::COSE_SIGNATURES)) {
         (Ok(json), _) => Some(json),
         (Err(_), Ok(_)) => None,

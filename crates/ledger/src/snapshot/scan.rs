@@ -14,29 +14,31 @@ use crate::{
     entry::{EntryType, HEADER_LEN, Header, snapshot_iv},
 };
 
-/// Bytes before the public domain: header, tag, IV, length of the public domain.
+/// Number of bytes before the public domain: header, GCM tag, IV and public domain length.
 const FRONT_LEN: usize = HEADER_LEN + 16 + 12 + 8;
 
-/// A snapshot that was read and hashed completely. It is consistent, but not verified yet.
+/// A snapshot that has been fully read and hashed. It is internally consistent, but not yet authenticated.
 pub(super) struct Scan {
     pub(super) name: SnapshotName,
-    /// SHA-256 of the entry.
+    /// SHA-256 digest of the snapshot entry.
     pub(super) digest: Digest,
-    /// The leaf of the last transaction.
+    /// Merkle leaf of the snapshot's last transaction.
     pub(super) leaf: Digest,
-    /// The public maps, if they are kept.
+    /// The public maps. They are retained only if the snapshot was read with keys.
     pub(super) maps: Maps,
-    /// For each key, the GCM state after the public domain.
+    /// For each candidate key, the GCM state after processing the public domain.
     pub(super) streams: Vec<GcmStream>,
     pub(super) tag: [u8; 16],
-    /// The encrypted private domain, not authenticated yet, if it is kept.
+    /// The private domain, still encrypted and unauthenticated. It is retained only if the snapshot was read with keys.
     pub(super) private: Vec<Vec<u8>>,
     pub(super) receipt: Option<Proof>,
 }
 
 impl Scan {
-    /// Reads a file. `keys` are the possible ledger secrets; which one applies may be stated in the file. Without keys
-    /// nothing is kept, and memory holds one map at a time.
+    /// Reads a snapshot file.
+    ///
+    /// `keys` lists all candidate ledger secrets, because the file itself may determine which one applies. If `keys` is
+    /// `None`, the contents are not retained and only one map is in memory at a time.
     pub(super) fn read(name: SnapshotName, reader: impl Read, keys: Option<&[&AesKey]>) -> Result<Self> {
         let mut source = Source {
             reader,
@@ -70,7 +72,7 @@ impl Scan {
     }
 }
 
-/// The fields before the public domain.
+/// The snapshot fields that precede the public domain.
 struct Front {
     tag: [u8; 16],
     public_len: u64,
@@ -107,7 +109,7 @@ impl Front {
     }
 }
 
-/// Returns the leaf of the last transaction, and the public maps.
+/// Reads the public domain. Returns the last transaction's Merkle leaf and the public maps.
 fn read_public(name: SnapshotName, source: &mut Source<impl Read>, len: u64, keep: bool) -> Result<(Digest, Maps)> {
     let reader = BufReader::with_capacity(PIECE, source.take(len));
     let mut fields = FieldReader::new(name, reader, len);
@@ -116,7 +118,8 @@ fn read_public(name: SnapshotName, source: &mut Source<impl Read>, len: u64, kee
         return Err(LedgerError::differs("entry type", EntryType::Snapshot as u8, kind));
     }
     fields.expect("snapshot seqno", name.seqno)?;
-    // CCF 1 recorded the previous transaction here. Snapshots to restore must have the current format.
+    // CCF 1 stored the previous seqno as the max conflict version. Accept that for inspection only: a snapshot to be
+    // restored must use the current format.
     let conflicts = fields.u64("max conflict version")?;
     if conflicts != 0 && (keep || conflicts != name.seqno.saturating_sub(1)) {
         return Err(LedgerError::differs("max conflict version", 0, conflicts));
@@ -161,7 +164,7 @@ fn read_receipt(name: SnapshotName, reader: &mut impl Read, digest: &Digest) -> 
     }
 }
 
-/// Hashes the bytes read before the private domain, and authenticates them as additional data.
+/// A reader that hashes the bytes before the private domain and feeds them to GCM as additional authenticated data.
 struct Source<R> {
     reader: R,
     hasher: Hashing,

@@ -1,4 +1,4 @@
-//! The views of transactions.
+//! The view history, which maps each seqno in a snapshot to its view (Raft term).
 
 use kv::TxId;
 
@@ -6,18 +6,19 @@ use crate::{LedgerError, Result};
 
 const FIELD: &str = "view history";
 
-/// A view has four bytes in an IV, of which the top bit marks a snapshot.
+/// Maximum view number. An IV has four bytes for the view, and their top bit marks a snapshot.
 const MAX_VIEW: u64 = (1 << 31) - 1;
 
-/// Maps transactions to views: the first transaction of each non-empty view, oldest first.
+/// Maps seqnos to views by storing the first transaction of each non-empty view, oldest first.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Views {
     firsts: Vec<TxId>,
 }
 
 impl Views {
-    /// Creates the history from the first transactions of views. A view without transactions may be included, with the
-    /// first transaction of the next non-empty one. Views after `last` are ignored.
+    /// Builds the view history from the first transaction of each view, ignoring views that start after `last`.
+    ///
+    /// `firsts` may include empty views, each listed with the first seqno of the next non-empty view.
     pub(super) fn up_to(last: TxId, firsts: &[TxId]) -> Result<Self> {
         let mut views = Self::default();
         for first in firsts.iter().take_while(|first| first.seqno <= last.seqno) {
@@ -34,7 +35,7 @@ impl Views {
         Ok(views)
     }
 
-    /// Adds the first transaction of the next view.
+    /// Appends a view, given its first transaction.
     pub(super) fn push(&mut self, first: TxId) -> Result {
         let before = self.firsts.last().copied().unwrap_or(TxId::new(0, 1));
         if first.view <= before.view || first.view > MAX_VIEW || first.seqno < before.seqno {
@@ -50,7 +51,7 @@ impl Views {
         Ok(())
     }
 
-    /// Checks that the history does not extend beyond the last transaction.
+    /// Checks that no view starts after `seqno`, the last transaction.
     pub(super) fn check_last(&self, seqno: u64) -> Result {
         match self.firsts.last() {
             Some(last) if last.seqno <= seqno => Ok(()),
@@ -59,7 +60,7 @@ impl Views {
         }
     }
 
-    /// Returns the transaction id of a seqno.
+    /// Returns the full transaction ID for `seqno`.
     pub(super) fn of(&self, seqno: u64) -> Result<TxId> {
         let behind = self.firsts.partition_point(|first| first.seqno <= seqno);
         let first = behind.checked_sub(1).and_then(|at| self.firsts.get(at));
@@ -67,8 +68,8 @@ impl Views {
         Ok(TxId::new(first.view, seqno))
     }
 
-    /// Returns CCF's encoding: the first seqno of views 1, 2, …; for a view without transactions, that of the next
-    /// non-empty one.
+    /// Returns the history in CCF's encoding: the first seqno of view 1, view 2 and so on. An empty view repeats the
+    /// first seqno of the next non-empty view.
     pub(super) fn starts(&self) -> impl Iterator<Item = u64> {
         let before = [0].into_iter().chain(self.firsts.iter().map(|first| first.view));
         self.firsts

@@ -1,4 +1,5 @@
-//! Checks of signatures. They need not run in the order of the ledger, so they run on all processors while it is read.
+//! Parallel signature verification. Signatures can be verified in any order, so they are checked on all CPUs while the
+//! ledger is being read.
 
 use std::{
     collections::VecDeque,
@@ -17,17 +18,17 @@ use crate::{
     signature::{NodeSignature, check_cose},
 };
 
-/// Maximum number of threads. Above it, the thread that reads the ledger is the bottleneck.
+/// Maximum number of worker threads. With more, the thread that reads the ledger becomes the bottleneck.
 const MAX_THREADS: usize = 16;
-/// Number of waiting checks for which another thread is worth its start.
+/// Queue length at which it is worth spawning another worker thread.
 const MIN_WAITING: usize = 4;
-/// Number of waiting checks, of about 2 KiB each, from which on the thread that reads the ledger helps.
+/// Queue length above which the thread that reads the ledger also runs checks. Each queued check takes about 2 KiB.
 const MAX_WAITING: usize = 4096;
 
-/// A signature with all inputs of its verification.
+/// A deferred signature check, with all the inputs that it needs.
 #[derive(Debug, Clone)]
 pub(super) enum Check {
-    /// A node's signature over the root in its record.
+    /// A node's signature over the Merkle root in its signature record.
     Node {
         signature: Box<NodeSignature>,
         key: Arc<PublicKey>,
@@ -39,7 +40,7 @@ pub(super) enum Check {
         root: Digest,
         tx_id: TxId,
     },
-    /// The COSE signature with the service's ML-DSA key.
+    /// The COSE signature made with the service's ML-DSA key.
     PostQuantum {
         cose: Vec<u8>,
         key: MlDsaKey,
@@ -52,7 +53,7 @@ impl Check {
     /// Verifies the signature.
     ///
     /// # Errors
-    /// It does not verify, or is for other content.
+    /// Fails if the signature is invalid or covers different content.
     pub(super) fn run(&self) -> Result {
         match self {
             Self::Node { signature, key } => signature.verify(key),
@@ -62,23 +63,23 @@ impl Check {
     }
 }
 
-/// The checks of a ledger that is being read, and the threads that run them.
+/// A thread pool that verifies a ledger's signatures while the ledger is being read.
 pub(super) struct Checks {
     queue: Arc<Queue>,
     threads: Vec<JoinHandle<()>>,
     max_threads: usize,
-    /// Whether other work in this process goes first.
+    /// Whether the workers run at low priority, yielding to other work in this process.
     gives_way: bool,
 }
 
-/// A check with the place of its signature.
+/// A signature check, with the file and seqno of the signature for error reporting.
 struct PlacedCheck {
     file: ChunkName,
     seqno: u64,
     check: Check,
 }
 
-/// State shared with the threads.
+/// State shared with the worker threads.
 #[derive(Default)]
 struct Queue {
     state: Mutex<CheckQueue>,
@@ -87,23 +88,23 @@ struct Queue {
 
 #[derive(Default)]
 struct CheckQueue {
-    /// In ledger order.
+    /// Pending checks, in ledger order.
     waiting: VecDeque<PlacedCheck>,
-    /// Number of checks that were taken from the queue.
+    /// Number of checks dequeued so far.
     taken: u64,
-    /// The first invalid signature so far, with the number of its check.
+    /// The earliest invalid signature found so far, with its check's position in the queue order.
     fault: Option<(u64, VerifyError)>,
-    /// Whether threads end when no check is left.
+    /// Whether no more checks will be added, so that workers exit once the queue is empty.
     is_complete: bool,
 }
 
 impl Checks {
-    /// Returns checks that use all processors.
+    /// Creates a pool that uses all CPUs.
     pub(super) fn new() -> Self {
         Self::with(false)
     }
 
-    /// Returns checks that use the time which other work in this process leaves.
+    /// Creates a pool that uses only the CPU time left over by other work in this process.
     pub(super) fn beside_other_work() -> Self {
         Self::with(true)
     }
@@ -117,7 +118,7 @@ impl Checks {
         }
     }
 
-    /// Adds the check of a signature.
+    /// Queues a check for the signature at `seqno` in `file`.
     pub(super) fn add(&mut self, file: ChunkName, seqno: u64, check: Check) {
         let waiting = self.queue.add(PlacedCheck { file, seqno, check });
         if waiting >= MIN_WAITING && self.threads.len() < self.max_threads {
@@ -128,13 +129,14 @@ impl Checks {
         }
     }
 
-    /// Returns the first invalid signature in ledger order, if any is known to be invalid.
+    /// Returns `Ok` without waiting if no check has failed yet. Otherwise, returns the first invalid signature in
+    /// ledger order.
     pub(super) fn so_far(&mut self) -> Result<(), VerifyError> {
         let is_valid = self.queue.lock().fault.is_none();
         if is_valid { Ok(()) } else { self.finish() }
     }
 
-    /// Completes all checks, and returns the first invalid signature in ledger order.
+    /// Waits for all checks to finish, and fails with the first invalid signature in ledger order.
     pub(super) fn finish(&mut self) -> Result<(), VerifyError> {
         self.queue.complete();
         self.queue.work();
@@ -156,19 +158,19 @@ impl Checks {
         let gives_way = self.gives_way;
         let work = move || {
             if gives_way {
-                // Script hosts would hardly run beside it otherwise.
+                // Lower the thread's priority, or signature checks would starve the script host processes.
                 disk::give_way();
             }
             queue.work();
         };
-        // Without threads, the one that reads the ledger runs all checks.
+        // A failure to spawn is harmless: the thread that reads the ledger then runs the checks itself.
         let started = thread::Builder::new().name("signatures".into()).spawn(work);
         self.threads.extend(started.ok());
     }
 }
 
 impl Drop for Checks {
-    /// Ends the threads of a verification that was given up.
+    /// Stops the worker threads if verification is abandoned.
     fn drop(&mut self) {
         self.queue.lock().waiting.clear();
         self.queue.complete();
@@ -176,7 +178,7 @@ impl Drop for Checks {
 }
 
 impl Queue {
-    /// Adds a check, and returns how many wait.
+    /// Queues a check and returns the new queue length.
     fn add(&self, check: PlacedCheck) -> usize {
         let mut state = self.lock();
         state.waiting.push_back(check);
@@ -191,7 +193,7 @@ impl Queue {
         self.changed.notify_all();
     }
 
-    /// Runs checks until none is left and the queue is complete.
+    /// Runs checks until the queue is empty and marked complete.
     fn work(&self) {
         let mut state = self.lock();
         loop {
@@ -207,7 +209,7 @@ impl Queue {
         }
     }
 
-    /// Runs the next check, if one waits.
+    /// Runs one queued check on the calling thread, if there is one.
     fn help(&self) {
         let next = self.lock().take_next();
         if let Some((number, next)) = next {
@@ -228,14 +230,15 @@ impl Queue {
 }
 
 impl CheckQueue {
-    /// Takes the next check with its number.
+    /// Dequeues the next check, together with its position in the queue order.
     fn take_next(&mut self) -> Option<(u64, PlacedCheck)> {
         let next = self.waiting.pop_front()?;
         self.taken += 1;
         Some((self.taken, next))
     }
 
-    /// Keeps the first fault. All checks that wait are for later signatures.
+    /// Records a failure unless an earlier check has already failed. Discards the pending checks, which are all for
+    /// later signatures.
     fn note_fault(&mut self, number: u64, fault: VerifyError) {
         self.waiting.clear();
         if self.fault.as_ref().is_none_or(|(first, _)| number < *first) {
@@ -250,7 +253,7 @@ mod tests {
 
     use super::*;
 
-    /// Returns the result of checks of which these, by seqno, are invalid.
+    /// Runs `count` signature checks, of which the seqnos in `invalid` fail. Returns the seqno of the reported failure.
     fn run(mut checks: Checks, count: u64, invalid: &[u64]) -> Result<(), u64> {
         let [key, other] = [(); 2].map(|()| SigningKey::generate(Curve::P256).unwrap());
         let signature = Box::new(NodeSignature::sign(TxId::new(2, 1), &[7; 32], &key, "").unwrap());

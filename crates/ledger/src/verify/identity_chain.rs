@@ -1,5 +1,7 @@
-//! The chain of service identities (CCF since 6.0). A service that opens endorses the last identity that made an
-//! endorsement, for the transactions from the start of that identity to its own start:
+//! The chain of service identities (CCF 6.0 and later).
+//!
+//! When a service opens, it endorses the last identity that made an endorsement. The endorsement covers an *epoch*: the
+//! transactions from the start of that identity to the start of the new service.
 //!
 //! ```text
 //! 2.1    A begins              2.17   A opens: A endorses A from 2.1 on
@@ -8,9 +10,9 @@
 //! 8.120  D begins, recovering  8.133  D opens: D endorses B from 4.44 to 6.119
 //! ```
 //!
-//! A service that is opened again endorses itself, for an epoch that ends before it begins (B from 4.44 to 2.43); the
-//! next link continues from there. Ledgers from before 6.0 have no links: the chain begins with the first service that
-//! opens under that release.
+//! A service that is reopened endorses itself, for an epoch that ends before it begins (B, from 4.44 to 2.43). The next
+//! link continues from there. Ledgers from before CCF 6.0 have no links, so their chain starts with the first service
+//! that opens under that version.
 
 use base64::prelude::*;
 use crypto::{Certificate, Digest, MlDsaKey, PublicKey, cose::Sign1};
@@ -22,19 +24,19 @@ use crate::{LedgerError, Result, error::parse_record, signature::digest, tables}
 
 const TABLE: &str = tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT;
 
-/// The endorsements of earlier identities in the ledger so far.
+/// Tracks the endorsements of previous service identities as the ledger is read.
 #[derive(Debug, Clone, Default)]
 pub(super) struct IdentityChain {
     last: Option<Last>,
-    /// The last signed root before the latest recovery, as that recovery recorded it.
+    /// The last signed Merkle root before the most recent recovery, as recorded by that recovery.
     previous_root: Option<Digest>,
     links: u64,
 }
 
-/// The last endorsement.
+/// The most recent endorsement in the identity chain.
 #[derive(Debug, Clone)]
 struct Last {
-    /// Seqno of the transaction that wrote it.
+    /// Seqno of the transaction that wrote the endorsement.
     version: u64,
     /// The endorsing key.
     key: PublicKey,
@@ -42,7 +44,7 @@ struct Last {
     end: Option<TxId>,
 }
 
-/// A record of an endorsement.
+/// An endorsement of a previous service identity, as stored in the ledger.
 #[derive(Deserialize)]
 pub(super) struct Link {
     endorsement: String,
@@ -52,7 +54,7 @@ pub(super) struct Link {
     pub(super) previous_version: Option<u64>,
 }
 
-/// An endorsement that continues the chain.
+/// An endorsement that has been verified to extend the identity chain.
 pub(super) struct VerifiedLink {
     pub(super) link: Link,
     pub(super) epoch: Epoch,
@@ -64,7 +66,8 @@ impl IdentityChain {
         self.links
     }
 
-    /// Applies the writes of a transaction, and returns the endorsement in it; `signed` is the last signed root before it.
+    /// Applies a transaction's writes, and returns the verified endorsement that they contain, if any. `signed` is the
+    /// last signed Merkle root before the transaction.
     pub(super) fn update(
         &mut self,
         tx_id: TxId,
@@ -78,7 +81,7 @@ impl IdentityChain {
         {
             self.previous_root = Some(last_signed_root(json, signed)?);
         }
-        // `post_quantum` checks the endorsements of ML-DSA keys, which have another key in this table.
+        // Endorsements of ML-DSA keys are stored under a different table key, and are checked by `post_quantum`.
         let Some(json) = writes.get(TABLE, &UNIT_KEY).flatten() else {
             return Ok(None);
         };
@@ -89,7 +92,7 @@ impl IdentityChain {
         Ok(Some(VerifiedLink { link, epoch }))
     }
 
-    /// Restores the chain from a snapshot, whose contents were verified when it was written.
+    /// Restores the identity chain from a snapshot, whose contents were verified when it was written.
     pub(super) fn resume(&mut self, written: TxId, link: &[u8], root: Option<&[u8]>) -> Result {
         self.last = Some(Link::from_json(link)?.last(written)?);
         self.previous_root = root.map(|json| last_signed_root(json, None)).transpose()?;
@@ -110,7 +113,7 @@ impl IdentityChain {
         let endorsed = PublicKey::from_spki_der(message.payload().unwrap_or_default())?;
         let begin = network.begin_of(key.spki_der()).unwrap_or_default();
         let (epoch, whom) = match &self.last {
-            // The first endorsement, or one of a service that does not continue an earlier chain.
+            // A self-endorsement: either the first link, or a service that does not extend a previous chain.
             _ if endorsed == key && link.previous_version.is_none() => (Epoch::of_itself(begin), &key),
             Some(last) if link.previous_version == Some(last.version) => {
                 (last.epoch_before(begin, self.previous_root), &last.key)
@@ -138,7 +141,7 @@ impl Link {
         serde_json::from_slice(json).map_err(malformed)
     }
 
-    /// Returns the signed message.
+    /// Returns the endorsement's encoded COSE_Sign1 message.
     pub(super) fn message(&self) -> Result<Vec<u8>> {
         BASE64_STANDARD.decode(&self.endorsement).map_err(malformed)
     }
@@ -161,9 +164,10 @@ impl Link {
 }
 
 impl Last {
-    /// Returns the epoch of the next endorsement, by a service that starts at `begin`.
+    /// Returns the epoch that the next endorsement must cover, if the endorsing service starts at `begin`.
     fn epoch_before(&self, begin: TxId, root: Option<Digest>) -> Epoch {
-        // The view of an end is an estimate: the last in which the earlier service might have continued.
+        // Ignore the view of the previous epoch's end. It is only an estimate of the last view that the previous
+        // service could have reached.
         let own = self
             .end
             .map_or(self.begin, |end| TxId::new(0, end.seqno.saturating_add(1)));
@@ -175,10 +179,10 @@ impl Last {
     }
 }
 
-/// The transactions of a service identity.
+/// The range of transactions that belong to one service identity.
 #[derive(Debug)]
 pub(super) struct Epoch {
-    /// View 0 matches any view.
+    /// The first transaction of the epoch. View 0 matches any view.
     begin: TxId,
     end: Option<TxId>,
     root: Option<Digest>,
@@ -193,7 +197,7 @@ impl Epoch {
         }
     }
 
-    /// Returns the epoch in the signed message, which must equal that in the record.
+    /// Reads the epoch from an endorsement's signed message, and checks that it matches the unsigned fields in `link`.
     pub(super) fn of(link: &Link, message: &Sign1) -> Result<Self> {
         let fields = message.header("ccf.v1").and_then(|value| value.as_map());
         let fields = fields.ok_or_else(|| malformed("the endorsement is missing the ccf.v1 header"))?;
@@ -269,22 +273,23 @@ pub(super) fn malformed(reason: impl std::fmt::Display) -> LedgerError {
     LedgerError::malformed(TABLE, reason)
 }
 
-// The second identity of a service: an ML-DSA key (FIPS 204), with which services of CCF sign as well since 8.0. The
-// first identity, on a curve, signs everything in which the second one is introduced and endorsed.
+// The post-quantum service identity. Since CCF 8.0, a service can also sign with an ML-DSA key (FIPS 204). Every
+// transaction that introduces or endorses an ML-DSA key is also signed by the elliptic curve identity.
 
 const IDENTITIES: &str = tables::SERVICE_SIGNING_IDENTITIES;
 
-/// The key of tables for what belongs to this identity. Beside it, [`UNIT_KEY`] is that of the first one.
+/// The table key for records of the ML-DSA identity. Records of the elliptic curve identity use [`UNIT_KEY`] in the
+/// same tables.
 pub(super) const POST_QUANTUM: [u8; 8] = 1_u64.to_le_bytes();
 
-/// The ML-DSA keys in the ledger so far.
+/// Tracks the service's ML-DSA keys as the ledger is read.
 #[derive(Debug, Clone, Default)]
 pub(super) struct PostQuantum {
-    /// The key in the certificate beside that of the current service.
+    /// The key in the current service's ML-DSA certificate.
     certified: Option<MlDsaKey>,
-    /// The key in the list of identities. It remains there when a later service has none.
+    /// The key in the signing identities table. The entry remains even if a later service has no ML-DSA key.
     published: Option<MlDsaKey>,
-    /// The key that made the last endorsement.
+    /// The key that signed the most recent ML-DSA endorsement.
     endorser: Option<MlDsaKey>,
 }
 
@@ -300,7 +305,7 @@ struct Published {
 }
 
 impl PostQuantum {
-    /// Restores the keys from a snapshot, whose contents were verified when it was written.
+    /// Restores the ML-DSA keys from a snapshot, whose contents were verified when it was written.
     pub(super) fn resume(state: &State) -> Result<Self> {
         let mut writes = WriteSet::default();
         for (table, key) in [(tables::SERVICE_INFO, UNIT_KEY), (IDENTITIES, POST_QUANTUM)] {
@@ -317,7 +322,7 @@ impl PostQuantum {
         Ok(restored)
     }
 
-    /// Applies the writes of a transaction, before a signature in it is checked.
+    /// Applies a transaction's writes. Must be called before checking a signature in the same transaction.
     pub(super) fn update(&mut self, writes: &WriteSet) -> Result {
         if let Some(json) = writes.get(tables::SERVICE_INFO, &UNIT_KEY).flatten() {
             let info: ServiceInfo = parse_record(tables::SERVICE_INFO, json)?;
@@ -333,7 +338,7 @@ impl PostQuantum {
         Ok(())
     }
 
-    /// Returns the key with which the service signs in addition; `None` if it has no such key.
+    /// Returns the service's ML-DSA signing key, or `None` if it has none.
     pub(super) fn key(&self) -> Result<Option<&MlDsaKey>> {
         if self.certified.is_none() || self.certified == self.published {
             return Ok(self.certified.as_ref());
@@ -346,8 +351,10 @@ impl PostQuantum {
         ))
     }
 
-    /// Checks the endorsement of an earlier ML-DSA key, beside that of the first identity in the same transaction: it is
-    /// for the same epoch, or the service endorses itself, if the earlier one had no such key.
+    /// Verifies a transaction's endorsement of a previous ML-DSA key.
+    ///
+    /// `beside` is the elliptic curve endorsement in the same transaction. Both must cover the same epoch, unless the
+    /// previous service had no ML-DSA key, in which case the service endorses itself.
     pub(super) fn endorse(&mut self, writes: &WriteSet, beside: Option<&VerifiedLink>, begin: TxId) -> Result {
         let json = writes
             .get(tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT, &POST_QUANTUM)
@@ -384,7 +391,7 @@ fn endorsing_key(link: &Link) -> Result<MlDsaKey> {
     )?)
 }
 
-/// Returns the key in an item of the list of identities.
+/// Parses the ML-DSA key from an entry of the signing identities table.
 fn published_key(json: &[u8]) -> Result<MlDsaKey> {
     let malformed = |why: String| LedgerError::malformed(IDENTITIES, why);
     let found: Published = parse_record(IDENTITIES, json)?;

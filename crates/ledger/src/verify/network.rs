@@ -7,45 +7,47 @@ use serde::Deserialize;
 use super::{checks::Check, issued_by_any};
 use crate::{LedgerError, Result, error::parse_record, signature::NodeSignature, tables};
 
-/// A certificate or status of the service, and the transaction from which it applies.
+/// A service certificate and status recorded in the ledger.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServiceSeen {
-    /// The transaction that wrote it.
+    /// The transaction that recorded this certificate and status.
     pub since: TxId,
-    /// `Opening`, `Open`, `Recovering` or `WaitingForRecoveryShares`.
+    /// The service status: `Opening`, `Open`, `Recovering` or `WaitingForRecoveryShares`.
     pub status: String,
-    /// Certificate of the service.
+    /// The service certificate.
     pub certificate: Certificate,
 }
 
-/// Why a certificate is not that of the service at the end of a ledger.
+/// The reason why a certificate does not match the service identity at the end of a ledger.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum WrongService {
-    /// The certificate of the service from before a recovery. Nothing in it proves what follows the recovery.
+    /// The certificate belongs to the service from before a recovery, so it proves nothing about transactions after the
+    /// recovery.
     #[error(
         "this certificate predates the recovery at {recovered}, so it cannot verify later transactions. Get the \
          current certificate ({present}) from a member. Only the members can confirm that the service was recovered"
     )]
     Earlier {
-        /// The first transaction of the next identity.
+        /// The first transaction of the next service identity.
         recovered: TxId,
-        /// Id of the present certificate.
+        /// ID of the current service certificate.
         present: String,
     },
-    /// The certificate of none of the identities that the service has had.
+    /// The certificate matches none of the service's past or current identities.
     #[error(
         "this certificate does not belong to the service. The service identity at the last signature in the ledger \
          is {present}. Either you have the wrong certificate or ledger, or this copy of the ledger was made before a \
          recovery"
     )]
     Unknown {
-        /// Id of the certificate at the end of the ledger; `none` if nothing is signed.
+        /// ID of the service certificate at the end of the ledger, or `none` if nothing has been signed.
         present: String,
     },
 }
 
-/// Compares a certificate with those of the services in a ledger, in ledger order. A renewed certificate has the same key.
+/// Checks that `expected` matches the last of `services`, which are in ledger order. Certificates are compared by key,
+/// so a renewed certificate matches.
 pub(super) fn check_service(services: &[ServiceSeen], expected: &Certificate) -> Result<(), WrongService> {
     let is_expected = |seen: &ServiceSeen| seen.certificate.spki_der() == expected.spki_der();
     let present = services
@@ -63,35 +65,35 @@ pub(super) fn check_service(services: &[ServiceSeen], expected: &Certificate) ->
     }
 }
 
-/// Nodes and services that may sign, as recorded in the ledger so far.
+/// Tracks the nodes and service identities that may sign, as the ledger is read.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Network {
     statuses: BTreeMap<String, String>,
     certificates: BTreeMap<String, Endorsed>,
     services: Vec<ServiceSeen>,
-    /// The key of the last service, once it was needed.
+    /// The current service's public key, parsed on first use.
     service_key: Option<Arc<PublicKey>>,
-    /// The first transaction of each service, by its key as SPKI DER.
+    /// Each service identity's public key (SPKI DER) and first transaction.
     begins: Vec<(Vec<u8>, TxId)>,
 }
 
-/// The certificates of a node, all for the same key.
+/// A node's certificates, all of which are for the same key.
 #[derive(Debug, Clone)]
 struct Endorsed {
-    /// Certificates in the ledger, newest last.
+    /// The certificates recorded in the ledger, oldest first.
     certificates: Vec<Certificate>,
-    /// The key of the newest certificate, once it was needed.
+    /// The newest certificate's public key, parsed on first use.
     key: Option<Arc<PublicKey>>,
-    /// The PEM certificate in its last signature, which is for the same key.
+    /// The PEM certificate embedded in the node's last signature, already checked to be for the same key.
     own: Option<String>,
-    /// The last service for which the issuer was checked, and whether it issued the newest certificate.
+    /// Caches the last issuer check: the service certificate, and whether it issued the node's newest certificate.
     issuer: Option<(Certificate, bool)>,
 }
 
 #[derive(Deserialize)]
 struct NodeInfo {
     status: String,
-    /// Only in ledgers of CCF 1.
+    /// The node certificate. Only CCF 1 ledgers store it here.
     cert: Option<String>,
 }
 
@@ -99,13 +101,15 @@ struct NodeInfo {
 struct ServiceInfo {
     cert: String,
     status: String,
-    /// The first transaction of the service; since CCF 2.
+    /// The service's first transaction. Present since CCF 2.
     current_service_create_txid: Option<String>,
 }
 
 impl Network {
-    /// Applies the node tables of a transaction, before a signature in it is checked. Removing a node removes all its
-    /// records, even a certificate that was never issued.
+    /// Applies a transaction's writes to the node tables. Must be called before checking a signature in the same
+    /// transaction.
+    ///
+    /// Removing a node deletes all its records, so a transaction can remove a certificate that was never issued.
     pub(super) fn update_nodes(&mut self, writes: &WriteSet) -> Result {
         let infos = writes.map(tables::NODES_INFO);
         let endorsed = writes.map(tables::NODES_ENDORSED_CERTIFICATES);
@@ -151,7 +155,7 @@ impl Network {
         Ok(())
     }
 
-    /// Applies the service table of the transaction `since`.
+    /// Applies the service info written by the transaction `since`, if any.
     pub(super) fn update_service(&mut self, since: TxId, writes: &WriteSet) -> Result {
         let Some(writes) = writes.map(tables::SERVICE_INFO) else {
             return Ok(());
@@ -184,12 +188,11 @@ impl Network {
         Ok(())
     }
 
-    /// Returns the current service.
+    /// Returns the current service certificate.
     pub(super) fn service(&self) -> Option<&Certificate> {
         self.services.last().map(|service| &service.certificate)
     }
 
-    /// Returns the key of the current service.
     pub(super) fn service_key(&mut self) -> Result<Arc<PublicKey>> {
         if let Some(key) = &self.service_key {
             return Ok(key.clone());
@@ -199,7 +202,7 @@ impl Network {
         Ok(self.service_key.insert(key).clone())
     }
 
-    /// Returns the services that a signature in transaction `seqno` covers.
+    /// Returns the service records that are covered by a signature at `seqno`.
     pub(super) fn services_before(&self, seqno: u64) -> Vec<ServiceSeen> {
         self.services
             .iter()
@@ -208,21 +211,21 @@ impl Network {
             .collect()
     }
 
-    /// Returns whether the current service issued the certificate of a node. The certificates in the ledger alone prove
-    /// nothing, since the writer of a ledger can record any.
+    /// Returns whether the current service issued the node's certificate. A certificate's presence in the ledger proves
+    /// nothing, because the ledger's writer can record any certificate.
     pub(super) fn is_issued(&mut self, node: &str) -> bool {
         let known = self.services.last().zip(self.certificates.get_mut(node));
         known.is_some_and(|(service, endorsed)| endorsed.is_issued_by(&service.certificate))
     }
 
-    /// Returns the first transaction of the current service; zeros if there is none.
+    /// Returns the current service's first transaction, or `0.0` if no service has been recorded.
     pub(super) fn current_begin(&self) -> TxId {
         self.service()
             .and_then(|service| self.begin_of(service.spki_der()))
             .unwrap_or_default()
     }
 
-    /// Returns the first transaction of the service with this key (SPKI DER).
+    /// Returns the first transaction of the service whose public key is `key` (SPKI DER).
     pub(super) fn begin_of(&self, key: &[u8]) -> Option<TxId> {
         self.begins
             .iter()
@@ -230,20 +233,20 @@ impl Network {
             .map(|(_, begin)| *begin)
     }
 
-    /// Returns whether a service starts with this transaction.
+    /// Returns whether a service identity starts at `seqno`.
     pub(super) fn begins_at(&self, seqno: u64) -> bool {
         self.begins.iter().any(|(_, begin)| begin.seqno == seqno)
     }
 
-    /// Checks that a node may sign, and defers the verification of its signature to `checks`.
+    /// Checks that the node is allowed to sign, and appends its signature to `checks` for later verification.
     pub(super) fn signs(&mut self, signature: &NodeSignature, checks: &mut Vec<Check>) -> Result {
         let node = &signature.node;
         let known = self.certificates.get_mut(node).zip(self.statuses.get(node));
         let (endorsed, status) = known.ok_or_else(|| {
             LedgerError::differs("signing node", "a node with an endorsed certificate and a status", node)
         })?;
-        // A retired node signs until its retirement is committed. Learners are nodes of CCF 2 that do not participate
-        // yet.
+        // A retired node can sign until its retirement is committed. `Learner` is a CCF 2 status for nodes that do not
+        // yet take part in consensus.
         if ["Pending", "Learner"].contains(&status.as_str()) {
             return Err(LedgerError::differs(
                 "status of the signing node",
@@ -270,9 +273,10 @@ impl Network {
         Ok(())
     }
 
-    /// Checks the certificate in the last signature of a ledger, which no other signature covers: the ledger must
-    /// contain it, or the service or the node itself must have issued it. (Nodes of some releases start with a
-    /// self-signed one.)
+    /// Checks the certificate embedded in a ledger's last signature, which no other signature covers.
+    ///
+    /// The certificate must be recorded in the ledger, issued by the service, or self-signed. Nodes of some CCF
+    /// versions start with a self-signed certificate.
     pub(super) fn check_own_certificate(&self, signature: &NodeSignature) -> Result {
         let Some(own) = &signature.cert else { return Ok(()) };
         let certificate = Certificate::from_pem(own)?;
@@ -304,7 +308,7 @@ impl Endorsed {
         }
     }
 
-    /// Returns whether the service issued the newest certificate, whose key verifies signatures.
+    /// Returns whether `service` issued the node's newest certificate, whose key is used to verify signatures.
     fn is_issued_by(&mut self, service: &Certificate) -> bool {
         if let Some((asked, issued)) = &self.issuer
             && asked == service
@@ -329,14 +333,14 @@ impl Endorsed {
     }
 }
 
-/// Returns the certificates of services without repetitions.
+/// Returns the service certificates in order, without consecutive duplicates.
 pub(super) fn certificates(services: &[ServiceSeen]) -> Vec<Certificate> {
     let mut certificates: Vec<Certificate> = services.iter().map(|seen| seen.certificate.clone()).collect();
     certificates.dedup();
     certificates
 }
 
-/// Node ids are hex; other bytes are replaced.
+/// Converts a table key to a node ID. IDs are hex, so any invalid UTF-8 is simply replaced.
 fn id(key: &[u8]) -> String {
     String::from_utf8_lossy(key).into_owned()
 }
@@ -346,8 +350,10 @@ fn parse_certificate(table: &'static str, pem: &[u8]) -> Result<Certificate> {
     Certificate::from_pem(text).map_err(|error| LedgerError::malformed(table, error))
 }
 
-/// Returns whether a service reverts to an earlier status, which is invalid: a recovery, possible at any time, creates
-/// a new service. CCF 1 starts one with `Opening`, later releases with `Recovering`.
+/// Returns whether a status change moves a service backwards, which is invalid.
+///
+/// A recovery can happen at any time, but it creates a new service. That service starts as `Opening` in CCF 1 and as
+/// `Recovering` in later versions.
 fn goes_back(before: &str, status: &str) -> bool {
     let order = ["Recovering", "WaitingForRecoveryShares", "Open"];
     let at = |status| order.iter().position(|known| *known == status);

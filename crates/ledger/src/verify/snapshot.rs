@@ -1,4 +1,4 @@
-//! Verification of snapshots: each is compared with its transactions while the ledger is read.
+//! Verifies snapshots by comparing each with its transactions as the ledger is read.
 
 use std::fmt;
 
@@ -15,33 +15,35 @@ use crate::{
     tables,
 };
 
-/// The proof for a snapshot.
+/// The basis on which a snapshot is considered authentic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Voucher {
-    /// The ledger: it contains the signed evidence, and the receipt matches it.
+    /// The ledger contains the signed evidence transaction, and the snapshot's receipt matches it.
     Ledger,
-    /// The receipt alone: a node of a service of this ledger signed it, for a transaction after the end of the ledger.
+    /// Only the receipt authenticates the snapshot. It was signed by a node of one of this ledger's services, for a
+    /// transaction beyond the end of the ledger.
     Receipt,
-    /// None: there is no receipt, and no signature of the ledger covers the evidence.
+    /// The snapshot is unauthenticated: it has no receipt, and no signature in the ledger covers its evidence
+    /// transaction.
     Nothing,
 }
 
-/// A snapshot that was verified.
+/// The verification result for one snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SnapshotSeen {
-    /// The file.
+    /// The snapshot's file name.
     pub name: SnapshotName,
-    /// The proof.
+    /// How the snapshot was authenticated.
     pub voucher: Voucher,
 }
 
-/// A snapshot that is compared with its transactions while a ledger is read.
+/// Compares one snapshot with its transactions as the ledger is read.
 #[derive(Debug)]
 pub(super) struct SnapshotCheck {
     snapshot: Snapshot,
     evidence_seen: bool,
     signature_seen: bool,
-    /// The first difference. Reported at the end of the ledger, when the ledger itself is known to be valid.
+    /// The first mismatch. It is reported only at the end, once the ledger itself is known to be valid.
     fault: Option<LedgerError>,
 }
 
@@ -63,7 +65,7 @@ impl SnapshotCheck {
         &self.snapshot
     }
 
-    /// Compares the snapshot with a transaction, if it refers to that one.
+    /// Compares the snapshot with `entry`, if the snapshot refers to that transaction.
     pub(super) fn compare(&mut self, entry: &Entry<'_>, leaf: &Digest) {
         if self.fault.is_none() {
             self.fault = self.try_compare(entry, leaf).err();
@@ -99,7 +101,7 @@ impl SnapshotCheck {
             json.ok_or_else(|| malformed("the transaction in the file name does not contain the snapshot evidence"))?;
         let evidence: Evidence = parse_record(tables::SNAPSHOT_EVIDENCE, json)?;
         let digest = hex::encode(self.snapshot.digest);
-        // Transactions of CCF 1 have no claims; there, only the record names the snapshot.
+        // CCF 1 transactions have no claims digest, so only the evidence record identifies the snapshot.
         let claims = entry.claims_digest.map_or_else(|| digest.clone(), hex::encode);
         if (evidence.version, &evidence.hash, &claims) != (self.snapshot.name.seqno, &digest, &digest) {
             let got = format!("{} with digest {} (claims {claims})", evidence.version, evidence.hash);
@@ -135,12 +137,13 @@ impl SnapshotCheck {
         )
     }
 
-    /// Returns whether this transaction has the signature in the receipt.
+    /// Returns whether `entry` contains the signature that appears in the snapshot's receipt.
     fn is_signature(&self, entry: &Entry<'_>) -> Result<bool> {
         let value = |table| entry.public.get(table, &UNIT_KEY).flatten();
         match &self.snapshot.receipt {
             Some(Proof::Node(receipt)) => value(tables::SIGNATURES).map_or(Ok(false), |json| is_of_node(receipt, json)),
-            // `finish` checks with the service's key that the signature is over the computed root.
+            // Only compare the signature bytes here. `finish` uses the service key to verify that they cover the
+            // computed root.
             Some(Proof::Service(receipt)) => {
                 let Some(json) = value(tables::COSE_SIGNATURES) else {
                     return Ok(false);
@@ -151,8 +154,8 @@ impl SnapshotCheck {
         }
     }
 
-    /// Returns the proof for the snapshot, given a ledger that is verified up to `verified` and contains these
-    /// services.
+    /// Determines how the snapshot is authenticated, given that the ledger is verified up to seqno `verified` and
+    /// contains `services`.
     pub(super) fn finish(self, verified: u64, services: &[Certificate]) -> Result<SnapshotSeen> {
         if let Some(fault) = self.fault {
             return Err(fault);
@@ -178,7 +181,8 @@ impl SnapshotCheck {
     }
 }
 
-/// Returns whether a node's signature is the one in a receipt; an error if the rest of the receipt does not match.
+/// Returns whether the node signature in `json` is the signature in `receipt`. Fails if it is, but the rest of the
+/// receipt does not match.
 fn is_of_node(receipt: &Receipt, json: &[u8]) -> Result<bool> {
     let signature = NodeSignature::from_json(json)?;
     if signature.sig != receipt.signature {
@@ -194,7 +198,7 @@ fn is_of_node(receipt: &Receipt, json: &[u8]) -> Result<bool> {
     Err(LedgerError::differs("root in the snapshot's receipt", expected, got))
 }
 
-/// Verifies the receipt with the services in the ledger, latest first.
+/// Verifies a snapshot's receipt against the ledger's service certificates, trying the newest first.
 pub(super) fn verify_alone(snapshot: &Snapshot, proof: &Proof, services: &[Certificate]) -> Result {
     let mut last = malformed("the ledger has no service identity to verify the receipt with");
     for service in services.iter().rev() {

@@ -22,10 +22,11 @@ use crate::{
 };
 use signed::SignatureTx;
 
-/// Number of signatures after which something must be committed, so that signatures of CCF 1 and 2 name it.
+/// Number of signatures after which some transaction must have been committed. From then on, a CCF 1 or 2 signature
+/// would report a committed transaction.
 const FIRST_SIGNATURES: u64 = 4;
 
-/// Verifies consecutive transactions from the first one on.
+/// Verifies a ledger's transactions one at a time, in order.
 #[derive(Debug, Clone)]
 pub struct Validator<'a> {
     options: Options<'a>,
@@ -33,15 +34,16 @@ pub struct Validator<'a> {
     network: Network,
     identities: IdentityChain,
     post_quantum: PostQuantum,
-    /// The last signed root.
+    /// The last signed Merkle root.
     signed: Option<Digest>,
-    /// The last signature, which no other one covers.
+    /// The last signature transaction, which no other signature covers.
     last: Option<SignatureTx>,
-    /// Earlier signatures since the service last signed itself: those of CCF 1 and 2 name one of them as committed.
+    /// Previous signatures since the service's last COSE signature. A CCF 1 or 2 signature reports one of them as
+    /// committed.
     earlier: Vec<TxId>,
-    /// Number of consecutive signatures, up to the last but one, that did not name a committed transaction.
+    /// Number of consecutive signatures, ending with the second to last, that reported no committed transaction.
     without_commit: u64,
-    /// The first leaves of the trees in the last two signatures.
+    /// Index of the first leaf in the serialised tree of each of the last two signatures.
     tree_starts: (u64, u64),
     /// The last record of the secret chain, and its seqno.
     secret: Option<(u64, HistoricalSecret)>,
@@ -68,8 +70,10 @@ impl<'a> Validator<'a> {
         }
     }
 
-    /// Creates a validator that expects the transaction after a snapshot. The contents of the snapshot are trusted as
-    /// far as later signatures cover them: these are over a tree that includes its last transaction.
+    /// Creates a validator that expects the transaction after `snapshot`.
+    ///
+    /// The snapshot's contents are trusted to the extent that later signatures cover them: those signatures are over a
+    /// Merkle tree that includes the snapshot's last transaction.
     pub(super) fn after(snapshot: &Snapshot, options: Options<'a>) -> Result<Self> {
         let mut validator = Self::new(options);
         let state = &snapshot.tables;
@@ -106,7 +110,7 @@ impl<'a> Validator<'a> {
         Ok(validator)
     }
 
-    /// Returns the tree over all transactions so far.
+    /// Returns the Merkle tree of all transactions so far.
     #[must_use]
     pub fn tree(&self) -> &Tree {
         &self.tree
@@ -115,7 +119,8 @@ impl<'a> Validator<'a> {
     /// Verifies the next transaction.
     ///
     /// # Errors
-    /// The transaction is invalid; [`LedgerError::Changed`] if its signature shows that an earlier one was modified.
+    /// Fails if the transaction is invalid. Returns [`LedgerError::Changed`] if its signature reveals that a previous
+    /// transaction was modified.
     pub fn add(&mut self, entry: &Entry<'_>) -> Result {
         check_private(entry, self.options.secrets)?;
         let mut checks = Vec::new();
@@ -123,7 +128,8 @@ impl<'a> Validator<'a> {
         checks.iter().try_for_each(Check::run)
     }
 
-    /// Verifies the next transaction except for its private part, and defers signature checks to `checks`.
+    /// Verifies the next transaction, except for its private domain. Signature checks are appended to `checks` instead
+    /// of being run.
     pub(super) fn take(&mut self, entry: &Entry<'_>, leaf: Digest, checks: &mut Vec<Check>) -> Result {
         self.check_order(entry.tx_id)?;
         self.network.update_nodes(&entry.public)?;
@@ -148,21 +154,21 @@ impl<'a> Validator<'a> {
         Ok(())
     }
 
-    /// Flushes the leaves that no later signature includes, so that memory does not grow with the ledger.
+    /// Drops the Merkle leaves that no later signature will include, so that memory use does not grow with the ledger.
     pub(super) fn forget(&mut self) {
         self.tree.forget(self.tree_starts.0.min(self.tree_starts.1));
     }
 
-    /// Returns the report.
+    /// Runs the final checks and returns the verification report.
     ///
     /// # Errors
-    /// The expected service does not endorse the last signature, or a different service does; or that signature, which
-    /// no other one covers, does not have CCF's exact encoding.
+    /// Fails if the last signature is not endorsed by the expected service, or if that signature transaction, which no
+    /// other signature covers, does not use CCF's exact encoding.
     pub fn finish(&self) -> Result<Report> {
         self.judge().map_err(|(_, source)| source)
     }
 
-    /// Like [`Validator::finish`]; a fault includes the seqno that it concerns, if any.
+    /// Like [`Validator::finish`], but an error also carries the seqno of the affected transaction, if any.
     pub(super) fn judge(&self) -> Result<Report, (Option<u64>, LedgerError)> {
         if let Some(last) = &self.last {
             let may_name_one = self.report.cose_signatures == 0 && self.without_commit < FIRST_SIGNATURES;
@@ -205,8 +211,9 @@ impl<'a> Validator<'a> {
         Ok(())
     }
 
-    /// Checks that each record of a new ledger secret continues the previous one, which recovery depends on. A service
-    /// that was never opened left no record of its secret, which the next service then continues.
+    /// Checks that a record of a new ledger secret links to the previous record, as recovery requires.
+    ///
+    /// A service that was never opened leaves no record of its secret, but the next service still links to that secret.
     fn check_secret_chain(&mut self, entry: &Entry<'_>) -> Result {
         let json = entry
             .public
@@ -227,7 +234,8 @@ impl<'a> Validator<'a> {
     }
 
     fn check_signature(&mut self, signature: SignatureTx, checks: &mut Vec<Check>) -> Result {
-        // The root comes first: it reveals which transaction was modified, possibly the one with the node's key.
+        // Check the Merkle root first. A mismatch identifies the modified transaction, which may be the transaction
+        // that recorded the node's key.
         let root = self.check_root(&signature)?;
         if let Some(node) = signature.node() {
             self.network.signs(node, checks)?;
@@ -260,7 +268,8 @@ impl<'a> Validator<'a> {
         Ok(())
     }
 
-    /// Checks that the service signs with its ML-DSA key as well, if it has one, and defers the verification to `checks`.
+    /// Checks that an ML-DSA signature is present exactly when the service has an ML-DSA key, and appends it to
+    /// `checks` for later verification.
     fn check_post_quantum(&self, signature: &SignatureTx, root: Digest, checks: &mut Vec<Check>) -> Result {
         let malformed = |why: &str| Err(LedgerError::malformed(tables::COSE_SIGNATURES, why));
         match (self.post_quantum.key()?, &signature.post_quantum) {
@@ -279,7 +288,7 @@ impl<'a> Validator<'a> {
         }
     }
 
-    /// Records whether the service endorses a signature, and thereby all earlier transactions.
+    /// Records whether the service endorses this signature, and therefore all preceding transactions.
     fn note_voucher(&mut self, signature: &SignatureTx) {
         let is_issued = signature.node().is_some_and(|node| self.network.is_issued(&node.node));
         if signature.cose.is_some() || is_issued {
@@ -289,7 +298,8 @@ impl<'a> Validator<'a> {
         }
     }
 
-    /// Compares the signed root and its tree with the transactions read so far; returns the root.
+    /// Checks the signature's Merkle root and serialised tree against the transactions read so far, and returns the
+    /// root.
     fn check_root(&mut self, signature: &SignatureTx) -> Result<Digest> {
         let root = self.tree.root();
         let size = self.tree.size();
@@ -305,7 +315,8 @@ impl<'a> Validator<'a> {
             return Ok(root);
         }
         let theirs = Tree::parse(&signature.tree)?;
-        // If only the service signed, its signature determines whether the tree or an earlier transaction was modified.
+        // If there is no node signature, use the COSE signature to determine whether the serialised tree or a previous
+        // transaction was modified.
         let by_service = || {
             let key = self.network.service().and_then(|service| service.public_key().ok());
             let signed = signature.cose.as_deref().zip(key);
@@ -315,7 +326,8 @@ impl<'a> Validator<'a> {
         if root != signed {
             return Err(self.changed(&theirs, signed));
         }
-        // The tree starts at a flushed leaf. Trees of equal size and root have the same leaves.
+        // The serialised tree may start at a leaf that has been pruned here. Comparing size and root is enough, since
+        // they determine the leaves.
         if first < self.tree.first() && theirs.size() == size && theirs.root() == root {
             return Ok(root);
         }
@@ -324,7 +336,8 @@ impl<'a> Validator<'a> {
         Err(LedgerError::differs("tree stored with the signature", expected, got))
     }
 
-    /// Identifies the modified transaction, if the tree in the signature is the signed one.
+    /// Builds the error for a root mismatch. If the signature's serialised tree matches the signed root, the error
+    /// identifies the modified transaction.
     fn changed(&self, theirs: &Tree, signed: Digest) -> LedgerError {
         let first = theirs.first().max(self.tree.first());
         let leaves = (first..theirs.size().min(self.tree.size())).filter(|_| theirs.root() == signed);
@@ -351,7 +364,8 @@ fn not_expected(expected: &Certificate, wrong: &WrongService) -> LedgerError {
     LedgerError::differs("service identity at the last signature", expected.id(), present)
 }
 
-/// Decrypts the private part, which authenticates the whole entry, and recomputes the commit evidence.
+/// If ledger secrets are available, decrypts the private domain, which authenticates the whole entry, and checks the
+/// commit evidence.
 pub(super) fn check_private(entry: &Entry<'_>, secrets: Option<&LedgerSecrets>) -> Result {
     let Some(secrets) = secrets else { return Ok(()) };
     entry.open(secrets)?;

@@ -16,17 +16,19 @@ use crate::{
     snapshot::Snapshot,
 };
 
-/// Bytes of entries per batch: enough work for several threads at bounded memory.
+/// Size limit for a batch of entries, in bytes. Large enough to occupy several threads while keeping memory bounded.
 const BATCH_BYTES: usize = 8 << 20;
 const BATCH_ENTRIES: usize = 8192;
-/// Minimum number of entries for each thread.
+/// Minimum number of entries to assign to each thread.
 const MIN_SHARE: usize = 4;
 
-/// Gets batches of entries.
+/// A callback that receives batches of ledger entries.
 type Taker<'t> = dyn FnMut(&[EntrySeen<'_>]) + 't;
 
-/// Reads a ledger in batches. Hashing, decryption and signature checks run on all processors, order-dependent checks on
-/// one; memory holds one batch, and some signatures of earlier ones.
+/// Reads and verifies a ledger in batches.
+///
+/// Hashing, decryption and signature checks run on all CPUs, and order-dependent checks run on one thread. Memory use
+/// is limited to one batch plus the pending signatures of previous batches.
 pub(super) struct Walk<'a, 'b> {
     validator: Validator<'a>,
     names: &'b [ChunkName],
@@ -35,11 +37,11 @@ pub(super) struct Walk<'a, 'b> {
     progress: &'b mut dyn FnMut(Progress),
     bytes: u64,
     checks: Checks,
-    /// Gets each batch while signatures are verified.
+    /// Receives each batch while its signatures are still being verified.
     take: Option<&'b mut Taker<'b>>,
 }
 
-/// Why a batch ended.
+/// The reason why reading a batch of entries stopped.
 enum BatchEnd {
     Full,
     End,
@@ -65,7 +67,7 @@ impl<'a, 'b> Walk<'a, 'b> {
         }
     }
 
-    /// Passes all transactions on.
+    /// Passes every batch of transactions to `take`, and runs signature checks at low priority.
     pub(super) fn passing_to(self, take: &'b mut dyn FnMut(&[EntrySeen<'_>])) -> Self {
         Self {
             take: Some(take),
@@ -74,19 +76,19 @@ impl<'a, 'b> Walk<'a, 'b> {
         }
     }
 
-    /// Continues after the transactions of a validator.
+    /// Resumes verification from the state of `validator`.
     pub(super) fn continue_from(&mut self, validator: Validator<'a>) {
         self.validator = validator;
     }
 
-    /// Returns the validator after the last transaction.
+    /// Waits for pending signature checks and returns the validator, positioned after the last transaction.
     pub(super) fn into_validator(mut self) -> Result<Validator<'a>, VerifyError> {
         self.checks.finish()?;
         Ok(self.validator)
     }
 
-    /// Checks that the ledger begins with its first transaction, or after a snapshot, as for a node that joined with
-    /// one.
+    /// Checks that the ledger starts at transaction 1 or directly after a snapshot, as it does on a node that joined
+    /// from a snapshot.
     pub(super) fn check_start(&mut self) -> Result<(), VerifyError> {
         let Some(first) = self.names.first().copied() else {
             let source = LedgerError::differs("first chunk", "ledger_1…", "nothing");
@@ -146,7 +148,8 @@ impl<'a, 'b> Walk<'a, 'b> {
                 BatchEnd::Fault(source) => return Err(self.entry_fault(name, (next, reader.offset()), source)),
             }
         }
-        // CCF completes chunks with a signature. Its splitting tool can cut elsewhere, but then another chunk follows.
+        // CCF ends every chunk with a signature. Its ledger splitting tool can cut elsewhere, but then another chunk
+        // must follow.
         if name.committed && !ends_signed && is_last {
             let field = "last entry in a committed chunk";
             let source = LedgerError::differs(field, "a signature", "a regular transaction");
@@ -155,8 +158,8 @@ impl<'a, 'b> Walk<'a, 'b> {
         Ok(())
     }
 
-    /// Verifies the entries of a batch and reports the first fault in ledger order. Returns whether the last entry is a
-    /// signature; `None` for an empty batch.
+    /// Verifies a batch of entries, failing at the first error in ledger order. Returns whether the last entry is a
+    /// signature, or `None` if the batch is empty.
     fn batch(&mut self, name: ChunkName, batch: &[Positioned]) -> Result<Option<bool>, VerifyError> {
         let secrets = self.options.secrets;
         let prepared = in_parallel(batch, MIN_SHARE, |positioned| prepare(positioned, secrets));
@@ -170,7 +173,8 @@ impl<'a, 'b> Walk<'a, 'b> {
             });
             match taken {
                 Ok(prepared) => seen.push(prepared),
-                // After a root mismatch, the signature over that root adds no information.
+                // Drop this entry's signature checks: after a root mismatch, the signature over that root adds no
+                // information.
                 Err(source) => return Err(self.entry_fault(name, (positioned.seqno, positioned.offset), source)),
             }
             for check in found.drain(..) {
@@ -201,8 +205,10 @@ impl<'a, 'b> Walk<'a, 'b> {
         Ok(is_signature(&entry.public))
     }
 
-    /// Returns the first fault in ledger order: this one, unless an earlier signature is invalid. A modified
-    /// transaction is reported at its own position, not at that of the signature that revealed it.
+    /// Returns the first error in ledger order, which is `source` unless a previous signature is invalid.
+    ///
+    /// A modified transaction is reported at its own position, rather than at the signature that revealed the
+    /// modification.
     pub(super) fn fault(&mut self, name: ChunkName, seqno: Option<u64>, source: LedgerError) -> VerifyError {
         if let Err(earlier) = self.checks.finish() {
             return earlier;
@@ -213,7 +219,7 @@ impl<'a, 'b> Walk<'a, 'b> {
         }
     }
 
-    /// Returns [`Self::fault`] for an entry, with the offset of the entry if that is where the fault is.
+    /// Like [`Self::fault`], but adds the entry's file offset if the error is located in that entry.
     fn entry_fault(&mut self, name: ChunkName, (seqno, offset): (u64, u64), source: LedgerError) -> VerifyError {
         let names_offset = matches!(source, LedgerError::IncompleteTail { .. });
         let fault = self.fault(name, Some(seqno), source);
@@ -224,7 +230,7 @@ impl<'a, 'b> Walk<'a, 'b> {
         }
     }
 
-    /// Returns a fault at a seqno in `name` or an earlier chunk.
+    /// Builds an error for `seqno`, attributed to the chunk that contains it, which is `name` or a previous chunk.
     fn fault_at(&self, name: ChunkName, seqno: u64, source: LedgerError) -> VerifyError {
         let file = self
             .names
@@ -235,7 +241,7 @@ impl<'a, 'b> Walk<'a, 'b> {
         VerifyError::new(file, Some(seqno), source)
     }
 
-    /// Returns the report at the end of the ledger.
+    /// Completes verification at the end of the ledger and returns the report.
     pub(super) fn finish(mut self) -> Result<Report, VerifyError> {
         self.checks.finish()?;
         let last = self.names.last().map_or_else(|| ChunkName::open(1), |name| *name);
@@ -271,7 +277,7 @@ fn prepare<'e>(positioned: &'e Positioned, secrets: Option<&LedgerSecrets>) -> R
     })
 }
 
-/// Reads the next entries, and returns why the batch ended.
+/// Reads the next batch of entries, and returns it with the reason why reading stopped.
 fn read_batch<R: Read + Seek>(reader: &mut ChunkReader<R>) -> (Vec<Positioned>, BatchEnd) {
     let mut batch = Vec::new();
     let mut bytes = 0;

@@ -1,5 +1,5 @@
-//! Ledgers in the formats of the CCF releases, with test keys. The format follows CCF's sources; the only code shared
-//! with verification is the Merkle tree.
+//! Builds ledgers in the format of each CCF version, using test keys. The formats follow CCF's source code, and the
+//! Merkle tree is the only code shared with the verifier.
 #![allow(dead_code, unreachable_pub, reason = "only tests use it, each a part")]
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -24,27 +24,27 @@ mod second;
 use second::Epoch;
 pub use second::Second;
 
-/// The key of tables for what belongs to the ML-DSA key.
+/// The table key for records of the ML-DSA identity.
 const SECOND: [u8; 8] = 1_u64.to_le_bytes();
 const VALIDITY: Validity = Validity {
     from: 1_700_000_000,
     days: 365,
 };
 
-/// Releases with different ledger formats.
+/// The CCF versions that changed the ledger format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Release {
-    /// 1.0: entries of type 0 with conflict versions, nodes with self-signed certificates.
+    /// CCF 1.0: type 0 entries with conflict versions, and self-signed node certificates.
     One,
-    /// 2.0: commit evidence and claims, nodes endorsed by the service.
+    /// CCF 2.0: adds commit evidence, claims and service-endorsed node certificates.
     Two,
-    /// 3.0: signatures no longer name the committed transaction.
+    /// CCF 3.0: signatures no longer report the committed transaction.
     Three,
-    /// 6.0: the service signs, too, and endorses the previous one.
+    /// CCF 6.0: the service also signs, and endorses the previous service identity.
     Six,
-    /// 7.0, where only the service signs.
+    /// CCF 7.0, configured so that only the service signs.
     Seven,
-    /// 8.0, where it also signs with an ML-DSA key.
+    /// CCF 8.0: the service also signs with an ML-DSA key.
     Eight,
 }
 
@@ -55,13 +55,13 @@ struct Endorsement {
     end: Option<TxId>,
 }
 
-/// A ledger and its current service.
+/// A synthetic CCF ledger, with the state of the service that is writing it.
 pub struct Ccf {
     pub entries: Vec<Vec<u8>>,
     pub certificate: Certificate,
-    /// The ML-DSA key of the service.
+    /// The service's ML-DSA identity.
     pub second: Option<Second>,
-    /// The ML-DSA key of the last service that endorsed one, as DER.
+    /// DER-encoded ML-DSA key of the last service that wrote an ML-DSA endorsement.
     second_endorsed: Option<Vec<u8>>,
     release: Release,
     curve: Curve,
@@ -71,9 +71,9 @@ pub struct Ccf {
     created: TxId,
     node: SigningKey,
     node_pem: String,
-    /// The ledger secrets that the service knows.
+    /// The ledger secrets available to the service, each with its version.
     secrets: Vec<(u64, AesKey)>,
-    /// Roots and seqnos of the last two signatures.
+    /// Seqno and Merkle root of the last signature.
     signed: (u64, Digest),
     endorsement: Option<Endorsement>,
     last_root: Digest,
@@ -81,7 +81,7 @@ pub struct Ccf {
 }
 
 impl Ccf {
-    /// Creates a service in status `Opening`; its first transaction is signed.
+    /// Creates a service with status `Opening` and signs its first transaction.
     pub fn create(release: Release, curve: Curve) -> Self {
         let key = SigningKey::generate(curve).unwrap();
         let certificate = service_certificate(&key, "CCF Network", VALIDITY).unwrap();
@@ -108,8 +108,10 @@ impl Ccf {
         ledger
     }
 
-    /// Recovers the service with a release: a new service continues after the last signature. With `forgets`, the
-    /// previous ledger secret is lost, because that service was never opened and had no recovery shares.
+    /// Recovers the service under CCF version `release`. The new service continues after the last signature.
+    ///
+    /// If `forgets` is set, the previous ledger secret is lost, as happens when the previous service was never opened
+    /// and had no recovery shares.
     pub fn recover(&mut self, release: Release, curve: Curve, forgets: bool) {
         (self.release, self.curve) = (release, curve);
         self.view += 2;
@@ -193,7 +195,7 @@ impl Ccf {
         writes
     }
 
-    /// Opens the service, possibly again.
+    /// Opens or reopens the service.
     pub fn open(&mut self) {
         let mut writes = self.status("Open");
         let (latest, key) = self.secrets.last().unwrap();
@@ -260,7 +262,8 @@ impl Ccf {
         });
     }
 
-    /// Endorses the ML-DSA key of the previous service for the same epoch, or its own if that service had none.
+    /// Endorses the previous service's ML-DSA key for `epoch`, or the current service's own key if the previous service
+    /// had none.
     fn endorse_second(&mut self, epoch: &Epoch, writes: &mut WriteSet) {
         let Some(second) = &self.second else {
             self.second_endorsed = None;
@@ -279,7 +282,6 @@ impl Ccf {
         self.second_endorsed = Some(second.spki());
     }
 
-    /// Returns the ledger secrets.
     pub fn secrets(&self) -> LedgerSecrets {
         LedgerSecrets::from_keys(self.secrets.iter().cloned()).unwrap()
     }
@@ -336,7 +338,7 @@ impl Ccf {
         self.signed = (tx_id.seqno, root);
     }
 
-    /// Appends an entry in the format of the release.
+    /// Appends an entry in the format of the current CCF version.
     pub fn commit(&mut self, writes: &WriteSet) {
         let tx_id = self.next();
         let (version, key) = self.secrets.last().unwrap();

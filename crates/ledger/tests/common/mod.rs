@@ -1,4 +1,4 @@
-//! The ledgers of real CCF services in `tests/data`, with their keys.
+//! Test fixtures: the ledgers and keys of real CCF services, from `tests/data`.
 #![allow(dead_code, unreachable_pub, reason = "only tests use it, each a part")]
 
 use std::{
@@ -41,7 +41,7 @@ pub fn certificate(name: &str) -> Certificate {
     Certificate::from_pem(&fs::read_to_string(service(name).join("service_cert.pem")).unwrap()).unwrap()
 }
 
-/// Returns all entries of a ledger as bytes.
+/// Returns the raw bytes of every entry in the fixture ledger `name`.
 pub fn entries(name: &str) -> Vec<Vec<u8>> {
     let directory = ledger(name);
     let mut entries = Vec::new();
@@ -59,7 +59,7 @@ pub fn decoded(entries: &[Vec<u8>]) -> Vec<Entry<'_>> {
     entries.iter().map(|bytes| decode(bytes).unwrap()).collect()
 }
 
-/// Returns the latest value of a single-value table, and the seqno that wrote it.
+/// Returns the seqno and value of the latest write to a single-value table.
 pub fn latest(entries: &[Entry<'_>], table: &str) -> Option<(u64, Vec<u8>)> {
     entries.iter().rev().find_map(|entry| {
         let value = entry.public.get(table, &UNIT_KEY)??;
@@ -67,7 +67,7 @@ pub fn latest(entries: &[Entry<'_>], table: &str) -> Option<(u64, Vec<u8>)> {
     })
 }
 
-/// Recovers the ledger secrets from recovery shares with the members' keys.
+/// Recovers a fixture's ledger secrets by decrypting its recovery shares with the members' keys.
 pub fn secrets(name: &str, entries: &[Entry<'_>]) -> LedgerSecrets {
     let (_, json) = latest(entries, tables::RECOVERY_SHARES).unwrap();
     let record = RecoveryShares::from_json(&json).unwrap();
@@ -90,7 +90,8 @@ pub fn secrets(name: &str, entries: &[Entry<'_>]) -> LedgerSecrets {
     decrypt_chain(latest, &records).unwrap()
 }
 
-/// Members are identified by the digest of their certificate, next to which their keys are stored.
+/// Decrypts a member's recovery share. The member's key file is found by matching the member ID against the digests of
+/// the fixture's certificates.
 pub fn open_share(name: &str, member: &str, share: &str) -> Share {
     let keys = service(name).join("keys");
     for index in 0.. {
@@ -103,7 +104,8 @@ pub fn open_share(name: &str, member: &str, share: &str) -> Share {
     unreachable!()
 }
 
-/// Returns the sampling interval for positions; 1 with `EVERY_BYTE=1` (minutes).
+/// Returns the step between the byte offsets to test: `sampled` by default, or 1 if `EVERY_BYTE=1` is set, which takes
+/// minutes.
 pub fn stride(sampled: usize) -> usize {
     if std::env::var_os("EVERY_BYTE").is_some() {
         1
@@ -112,7 +114,7 @@ pub fn stride(sampled: usize) -> usize {
     }
 }
 
-/// Returns the number of cases, which `PROPTEST_CASES` overrides.
+/// Returns a proptest configuration with `usual` cases, unless `PROPTEST_CASES` overrides the number.
 pub fn cases(usual: u32) -> ProptestConfig {
     if std::env::var_os("PROPTEST_CASES").is_some() {
         ProptestConfig::default()
@@ -121,7 +123,7 @@ pub fn cases(usual: u32) -> ProptestConfig {
     }
 }
 
-/// A mutable ledger in memory.
+/// An in-memory copy of a ledger's files that tests can modify.
 #[derive(Clone)]
 pub struct Copy {
     pub files: BTreeMap<String, Vec<u8>>,

@@ -1,4 +1,4 @@
-//! A ledger written with this crate, as by a node.
+//! Builds test ledgers with this crate's writer, as a node would.
 #![allow(dead_code, unreachable_pub, reason = "only tests use it, each a part")]
 
 use std::path::Path;
@@ -26,7 +26,7 @@ pub const VALIDITY: Validity = Validity {
     days: 365,
 };
 
-/// A service with one node, which can also seal invalid transactions.
+/// A single-node test service that can also write invalid transactions.
 pub struct Service {
     pub key: SigningKey,
     pub certificate: Certificate,
@@ -141,7 +141,8 @@ pub fn single(map: &str, value: impl Into<String>) -> WriteSet {
     writes
 }
 
-/// Three chunks, the last of them open: public and private writes, removals, a rekey, a new view.
+/// Writes a sample ledger of three chunks, the last still open. It contains public and private writes, removals, a
+/// rekey and a view change.
 pub fn build(directory: &Path) -> Service {
     let mut service = Service::new();
     let genesis = service.genesis();

@@ -1,4 +1,4 @@
-//! The second identity of a service, with an ML-DSA key, as CCF writes it since 8.0.
+//! Builds the records of a service's ML-DSA identity, as CCF 8.0 and later write them.
 #![allow(dead_code, unreachable_pub, reason = "only tests use it, each a part")]
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -14,7 +14,8 @@ pub struct Second {
     pub pem: String,
 }
 
-/// The transactions of an endorsed service: the first, and unless it is the current one the last with its signed root.
+/// The transactions that an endorsement covers: the first transaction and, unless the service endorses itself, the last
+/// transaction with its signed root.
 pub struct Epoch {
     pub begin: String,
     pub end: Option<(String, Digest)>,
@@ -33,7 +34,7 @@ impl Second {
         self.key.subject_public_key_info()
     }
 
-    /// Returns the item in the list of identities.
+    /// Returns this key's entry in the signing identities table.
     pub fn published(&self) -> String {
         let fields = [
             (1, 7.into()),
@@ -46,7 +47,7 @@ impl Second {
         json!({"kind": "COSE_KEY", "value": STANDARD.encode(bytes)}).to_string()
     }
 
-    /// Signs a root as in a signature transaction; returns the value of the table.
+    /// Signs a Merkle root for a signature transaction, and returns the table value.
     pub fn sign(&self, root: &Digest, txid: &str) -> String {
         let claims = vec![
             (6.into(), IAT.into()),
@@ -62,7 +63,7 @@ impl Second {
         format!("\"{}\"", STANDARD.encode(self.message(header.build(), root, true)))
     }
 
-    /// Endorses a key, given as DER; returns the value of the table.
+    /// Endorses a DER-encoded key, and returns the table value.
     pub fn endorse(&self, endorsed: &[u8], epoch: &Epoch) -> String {
         let mut fields = vec![("epoch.start.txid".into(), epoch.begin.as_str().into())];
         let mut link = json!({

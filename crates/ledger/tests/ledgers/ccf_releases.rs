@@ -1,5 +1,5 @@
-//! Ledgers in the formats of all CCF releases, including ones without a sample. Each must verify at each of its
-//! signatures.
+//! Tests ledgers in the format of every CCF version, including versions with no real sample. Each ledger must verify at
+//! every one of its signatures.
 
 use std::path::{Path, PathBuf};
 
@@ -21,7 +21,8 @@ use crate::{
     common::{Copy, EOL, EXPIRED, FLIPFLOP, ledger, service, stride},
 };
 
-/// Verifies a ledger, and each prefix that ends with a signature, which was once the complete ledger.
+/// Verifies a ledger and each of its prefixes that ends with a signature, since every such prefix was once the complete
+/// ledger.
 fn at_each_signature(entries: &[Vec<u8>]) -> Report {
     let mut validator = Validator::new(Options::default());
     let mut seen = 0;
@@ -92,7 +93,8 @@ fn a_service_from_release_1_that_was_recovered_four_times() {
     at_each_signature(&entries_in(&sample.join("ledger")));
 }
 
-/// Checks that the last signing service is the expected one; `links` is the length of the chain of identities.
+/// Asserts that the ledger verifies against its current service certificate, and that the identity chain has `links`
+/// endorsements.
 fn verifies(ledger: &Ccf, links: u64) -> Report {
     let report = at_each_signature(&ledger.entries);
     assert_eq!(report.endorsements, links);
@@ -175,7 +177,7 @@ fn only_the_service_signs() {
     assert!(validator.finish().is_err());
 }
 
-/// A release that has no ML-DSA keys drops that of the service when it recovers it.
+/// Also covers recovery under a CCF version without ML-DSA support, which drops the service's ML-DSA key.
 #[test]
 fn ml_dsa_signatures_verify_beside_the_others() {
     let mut ledger = Ccf::create(Release::Eight, Curve::P384);
@@ -242,7 +244,7 @@ fn wrong_or_missing_ml_dsa_signatures_are_found() {
     assert!(why(&ledger).contains("kid of the COSE signature"), "{}", why(&ledger));
     ledger.entries.pop();
 
-    // No later signature covers the last one.
+    // Modify the last signature, which no later signature covers.
     let mut ledger = Ccf::create(Release::Eight, Curve::P384);
     let last = ledger.entries.pop().unwrap();
     let entry = decode(&last).unwrap();
@@ -281,7 +283,7 @@ fn wrong_or_missing_ml_dsa_signatures_are_found() {
     );
 }
 
-/// A recovery can be abandoned before the service opens, and a service can be opened again.
+/// A recovery can be abandoned before the service opens, and an open service can be reopened.
 #[test]
 fn identities_of_services_that_were_never_opened_or_opened_twice() {
     for forgets in [false, true] {
@@ -312,7 +314,7 @@ fn directory(files: &[(&str, &[u8])]) -> tempfile::TempDir {
     directory
 }
 
-/// The ledger of a node that joined with a snapshot begins after the snapshot.
+/// A node that joined from a snapshot has a ledger that starts after that snapshot.
 #[test]
 fn a_ledger_can_begin_after_a_snapshot() {
     let files = Copy::of(EXPIRED).files;
@@ -343,7 +345,7 @@ fn a_ledger_can_begin_after_a_snapshot() {
         ..Options::default()
     };
     assert!(verify_directories(later.path(), &[&snapshots], of_other, &mut |_| {}).is_err());
-    // `every_byte` covers the last transaction.
+    // Leave out the last transaction, which the `every_byte` tests cover.
     let mut reader = files::open(&ledger(EXPIRED), "ledger_62".parse().unwrap()).unwrap();
     let end = std::iter::from_fn(|| reader.next_entry().unwrap())
         .last()
@@ -360,7 +362,8 @@ fn a_ledger_can_begin_after_a_snapshot() {
     }
 }
 
-/// CCF adds the end to a chunk's name when it is committed, so a node that stops earlier leaves several without.
+/// CCF adds the end seqno to a chunk's name only when the chunk is committed, so a node that stops early can leave
+/// several chunks with no end seqno.
 #[test]
 fn chunks_that_are_not_committed_yet_follow_each_other() {
     let mut copy = Copy::of(EXPIRED);

@@ -1,4 +1,4 @@
-//! Ledgers that are verified file by file, as they arrive.
+//! Tests incremental verification of a ledger, one file at a time.
 
 use std::{fs::File, io::Cursor};
 
@@ -46,7 +46,7 @@ fn a_chunk_that_does_not_continue_the_others_changes_nothing() {
     continuation
         .add(files::open(&ledger(FLIPFLOP), names[0]).unwrap())
         .unwrap();
-    // The same transactions of another service, under the right name.
+    // A chunk with the expected name but modified contents.
     let next = continuation.next_seqno();
     let mut bytes = std::fs::read(ledger(FLIPFLOP).join(names[1].to_string())).unwrap();
     let middle = bytes.len() / 2;

@@ -1,7 +1,7 @@
-//! Modifies every byte of a ledger: each change is detected at its position, except in the few uncovered bytes listed
-//! here.
+//! Modifies every byte of a ledger and checks that each change is detected at the right position. The few bytes that no
+//! signature covers are listed as exceptions.
 //!
-//! By default a sample of the positions is tested; `EVERY_BYTE=1` tests all (minutes).
+//! By default, only a sample of the offsets is tested. Set `EVERY_BYTE=1` to test them all, which takes minutes.
 
 use std::{collections::BTreeSet, io::Cursor, path::Path};
 
@@ -21,8 +21,8 @@ use crate::{
     common::{Copy, EOL, EXPIRED, FLIPFLOP, decoded, entries, ledger, secrets, service, stride},
 };
 
-/// Returns the seqno of the reported fault when verification continues from before a modified transaction; `None` if
-/// nothing is detected.
+/// Feeds a modified transaction and the transactions after it to `validator`. Returns the reported seqno and error, or
+/// `None` if the change goes undetected.
 fn found(mut validator: Validator<'_>, changed: &[u8], behind: &[Vec<u8>], seqno: u64) -> Option<(u64, LedgerError)> {
     let entries = [changed].into_iter().chain(behind.iter().map(Vec::as_slice));
     for (at, bytes) in (seqno..).zip(entries) {
@@ -34,7 +34,7 @@ fn found(mut validator: Validator<'_>, changed: &[u8], behind: &[Vec<u8>], seqno
             Err(error) => return Some((at, error)),
         }
     }
-    // `finish` checks the parts of the last signature that no other one covers.
+    // `finish` checks the parts of the last signature transaction that no signature covers.
     let report = match validator.finish() {
         Ok(report) => report,
         Err(error) => return Some((seqno + behind.len() as u64, error)),
@@ -49,7 +49,8 @@ fn found(mut validator: Validator<'_>, changed: &[u8], behind: &[Vec<u8>], seqno
     ))
 }
 
-/// Modifies each byte (or a sample) of each transaction. Returns the undetected offsets in the last one.
+/// Flips a bit in each sampled byte of every transaction. Returns the offsets in the last transaction at which the
+/// change went undetected.
 fn flip_all(name: &str, entries: &[Vec<u8>], secrets: Option<&LedgerSecrets>, step: usize) -> BTreeSet<usize> {
     let mut validator = Validator::new(Options {
         secrets,
@@ -65,8 +66,9 @@ fn flip_all(name: &str, entries: &[Vec<u8>], secrets: Option<&LedgerSecrets>, st
             changed[offset] ^= 1 << (offset % 8);
             let what = format!("{name} seqno {seqno} offset {offset} of {}", bytes.len());
             match found(validator.clone(), &changed, &entries[seqno as usize..], seqno) {
-                // A view that is too high is detected where it decreases again. An unrecognisable last signature is
-                // detected by the recovery after it (in files, already at the end of its chunk).
+                // Two changes are detected one transaction late. An increased view is detected when the view drops
+                // again. An unrecognisable final signature is detected by the recovery that follows it (or, when
+                // reading files, at the end of its chunk).
                 Some((at, error)) => {
                     let text = error.to_string();
                     let late = ["entry view", tables::PREVIOUS_SERVICE_LAST_SIGNED_ROOT];
@@ -78,7 +80,7 @@ fn flip_all(name: &str, entries: &[Vec<u8>], secrets: Option<&LedgerSecrets>, st
                     unfound.insert(offset);
                 }
             }
-            // Only the first bytes of the last entry have exceptions, see `uncovered`.
+            // Test the start of the last entry exhaustively, since all undetectable bytes are there (see `uncovered`).
             offset += if !is_last {
                 step
             } else if offset < 128 {
@@ -93,8 +95,8 @@ fn flip_all(name: &str, entries: &[Vec<u8>], secrets: Option<&LedgerSecrets>, st
     unfound
 }
 
-/// Bytes of the last transaction, a signature, that no signature covers: the flag that ends the chunk, and the tag and
-/// commit evidence digest, which only the ledger secret can verify.
+/// Returns the offsets in the final signature transaction that no signature covers: the end-of-chunk flag, and the GCM
+/// tag and commit evidence digest, which can only be verified with the ledger secret.
 fn uncovered(entry: &Entry<'_>, with_secrets: bool) -> BTreeSet<usize> {
     assert!(entry.public.map(tables::TREE).is_some());
     let flags = [1]
@@ -107,7 +109,8 @@ fn uncovered(entry: &Entry<'_>, with_secrets: bool) -> BTreeSet<usize> {
     if entry.commit_evidence_digest.is_none() {
         return flags.chain(tag).collect();
     }
-    // Tag, IV and length of the public domain; type, seqno and claims digest.
+    // The commit evidence digest follows the header, tag, IV, public domain length, entry type, seqno and claims
+    // digest.
     let evidence = HEADER_LEN + 16 + 12 + 8 + 1 + 8 + 32;
     flags.chain(tag).chain(evidence..evidence + 32).collect()
 }
@@ -130,7 +133,7 @@ fn every_byte_of_ccfs_ledgers() {
     }
 }
 
-/// No secrets are available for this ledger.
+/// The ledger secrets of this fixture are not available, so it is verified without them.
 #[test]
 fn every_byte_of_a_ledger_from_release_1() {
     let bytes = entries(EOL);
@@ -173,7 +176,7 @@ fn every_byte_of_our_own() {
     }
 }
 
-/// Returns the offsets of a chunk file outside its transactions, and of the transaction headers.
+/// Returns the offsets of a chunk file's structural bytes: the file header, the entry headers and the position table.
 fn structure(name: &str, bytes: &[u8]) -> Vec<usize> {
     let name: ChunkName = name.parse().unwrap();
     let mut reader = ChunkReader::open(name, Cursor::new(bytes)).unwrap();
@@ -185,7 +188,7 @@ fn structure(name: &str, bytes: &[u8]) -> Vec<usize> {
     offsets
 }
 
-/// Modifies file headers, position tables and transaction headers.
+/// Checks that changes to file headers, position tables and entry headers are detected.
 fn flip_structure(original: &Copy, step: usize) {
     let last_file = original
         .files
@@ -204,7 +207,7 @@ fn flip_structure(original: &Copy, step: usize) {
             let what = format!("{file} offset {offset}");
             match copy.verify(Options::default()) {
                 Err(error) => assert_eq!(error.file, *file, "{what}: {error}"),
-                // For the flag of the last transaction, see `uncovered`.
+                // Only the last transaction's flags may change undetected (see `uncovered`).
                 Ok(_) => {
                     let last = bytes.len() - 4 * table_len(bytes) - last_entry(file, bytes);
                     assert_eq!((file, *offset), (last_file, last + 1), "{what}: not found");
@@ -238,14 +241,15 @@ fn every_byte_around_the_transactions() {
     flip_structure(&Copy::read(directory.path()), stride(199));
 }
 
-/// Truncates a file at each position: it is rejected, or an open chunk is reported as incomplete.
+/// Truncates each ledger file at every length, and checks that the file is rejected or, if it is an open chunk,
+/// reported as incomplete.
 fn truncate(original: &Copy, step: usize) {
     let last = original.verify(Options::default()).unwrap().last;
     for (file, bytes) in &original.files {
         let name: ChunkName = file.parse().unwrap();
         for length in 0..bytes.len() {
             let what = format!("{file} with {length} of {} bytes", bytes.len());
-            // Faults within one file need no reading of the others.
+            // If opening the file already detects the truncation, the other files need not be read.
             let by_itself = ChunkReader::open(name, Cursor::new(&bytes[..length])).is_err();
             assert!(by_itself || name.end.is_none(), "{what}: not found");
             if (by_itself && length % (50 * step) != 0) || length % step != 0 {
@@ -306,7 +310,7 @@ fn files_that_appear_twice_or_under_another_name() {
             fails(format!("ledger_{}-{end}.committed.ignored", name.start), false);
             fails(format!("ledger_{}-{end}.committed.recovery", name.start), false);
         }
-        // Each file with the contents of another one.
+        // Replace the file's contents with each other file's contents.
         for (other, bytes) in original.files.iter().filter(|(other, _)| *other != file) {
             let mut copy = original.clone();
             copy.files.insert(file.clone(), bytes.clone());
@@ -317,7 +321,7 @@ fn files_that_appear_twice_or_under_another_name() {
 
 const SNAPSHOT: &str = "snapshot_61_62.committed";
 
-/// Verifies a ledger and one snapshot, both written to a directory.
+/// Writes a snapshot to a temporary directory and verifies it against `ledger`.
 fn with_snapshot(ledger: &Path, snapshot: &[u8], name: &str) -> Result<Voucher, (String, String)> {
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join(name), snapshot).unwrap();
@@ -362,7 +366,8 @@ fn a_ccf_snapshot_verifies_with_and_without_later_transactions() {
     ] {
         assert!(with_snapshot(&ledger(EXPIRED), bytes, name).is_err(), "{name}");
     }
-    // If the ledger lacks the evidence, the receipt still contains its seqno.
+    // A wrong evidence seqno in the file name is detected through the receipt, even if the ledger lacks the evidence
+    // transaction.
     assert!(with_snapshot(shorter.path(), &bytes, "snapshot_61_63.committed").is_err());
 }
 
@@ -405,7 +410,7 @@ fn every_byte_of_a_snapshot() {
     }
 }
 
-/// An unfinished recovery leaves its chunks under separate names.
+/// An unfinished recovery leaves its chunks with a `.recovery` suffix.
 #[test]
 fn chunks_of_a_recovery() {
     let mut copy = Copy::of(EXPIRED);

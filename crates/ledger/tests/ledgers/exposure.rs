@@ -1,4 +1,4 @@
-//! Private keys in public tables are reported with table and transaction.
+//! Tests that private keys in public tables are reported with their table and transaction.
 
 use ledger::{chunk::Selection, entry::FLAG_CHUNK_AFTER, exposure::private_keys, tables};
 

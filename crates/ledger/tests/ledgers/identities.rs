@@ -1,4 +1,4 @@
-//! The chain of service identities of a service that was recovered with another identity.
+//! Tests the identity chain of a service that was recovered with a new identity.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{
@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use crate::own::{Service, VALIDITY};
 
-/// The fields of a recovered service's endorsement of the previous one.
+/// The fields of a recovered service's endorsement of the previous identity.
 struct Claims {
     endorsed: PublicKey,
     signer: SigningKey,
@@ -61,7 +61,8 @@ fn clone(key: &SigningKey) -> SigningKey {
     SigningKey::from_pkcs8_der(&key.to_pkcs8_der().unwrap()).unwrap()
 }
 
-/// Opened at 3, recovered at 5 by a service with another key, opened again at 9.
+/// Builds and verifies a ledger whose service opens at seqno 3, is recovered with a new key at 5 and reopens at 9.
+/// `change` and `edit` can tamper with the endorsement.
 fn recovered(change: &dyn Fn(&mut Claims), edit: &dyn Fn(&mut Value)) -> Result<Report, String> {
     let mut service = Service::new();
     let genesis = service.genesis();

@@ -1,4 +1,4 @@
-//! Ledgers of CCF and of this crate, whole and damaged.
+//! Integration tests with intact and corrupted ledgers, written by CCF and by this crate.
 
 #![allow(
     missing_docs,

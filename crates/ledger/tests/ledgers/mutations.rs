@@ -1,4 +1,4 @@
-//! Damaged CCF ledgers: every change is detected and located.
+//! Corrupts CCF ledgers and checks that every change is detected and located.
 
 use std::io::Cursor;
 
@@ -38,7 +38,8 @@ fn chunk(entries: &[Vec<u8>], complete: bool) -> Vec<u8> {
     bytes
 }
 
-/// Returns the transaction of a modified byte; `None` for header and position table.
+/// Returns the seqno of the transaction at a file offset, or `None` if the offset is in the file header or position
+/// table.
 fn seqno_at(copy: &Copy, name: &str, offset: usize) -> Option<u64> {
     let within =
         |entry: &Positioned| (entry.offset..entry.offset + entry.bytes.len() as u64).contains(&(offset as u64));
@@ -52,8 +53,9 @@ fn last_seqno(name: &str) -> u64 {
     if name == EXPIRED { 74 } else { 46 }
 }
 
-/// Flips a bit of a ledger and checks that it is detected at its position. No signature covers the last entry, where
-/// only the ledger secret detects every change.
+/// Modifies one byte of a ledger and asserts that the change is reported at the right position.
+///
+/// No signature covers the last entry, so changes there are all detected only with the ledger secret.
 fn flip(name: &str, at: usize, with: u8, options: Options<'_>) {
     let original = Copy::of(name);
     let mut copy = original.clone();
@@ -85,7 +87,8 @@ fn flip(name: &str, at: usize, with: u8, options: Options<'_>) {
     }
 }
 
-/// Checks the reported position; a wrong size is sometimes detected only at the next entry.
+/// Asserts that the error reports the expected file and seqno. A corrupted entry size may be detected only at the next
+/// entry.
 fn assert_names(error: &VerifyError, file: &str, seqno: Option<u64>, what: &str) {
     assert_eq!(error.file, file, "{what}: {error}");
     if let Some(seqno) = seqno {
@@ -113,7 +116,7 @@ fn every_modified_byte_is_located() {
     }
 }
 
-/// The complete last entry, and header and table of the last chunk.
+/// Covers the whole last entry, and the last chunk's header and position table.
 #[test]
 fn every_bit_at_the_end() {
     for (name, file) in [(EXPIRED, OPEN), (FLIPFLOP, "ledger_15-46.committed")] {
@@ -148,7 +151,7 @@ fn a_shorter_ledger_verifies_as_far_as_it_goes() {
         .into_iter()
         .map(|entry| entry.bytes)
         .collect();
-    // Starting with a chunk without entries.
+    // Try every prefix of the open chunk, starting with no entries.
     for count in 0..entries.len() {
         copy.files.insert(OPEN.into(), chunk(&entries[..count], false));
         let report = copy.verify(Options::default()).unwrap();
@@ -194,7 +197,7 @@ fn a_ledger_without_a_transaction_is_refused() {
         incomplete_tail: true,
         ..Options::default()
     };
-    // The second one reads as the beginning of a long transaction.
+    // The second input parses as the start of a long, incomplete transaction.
     for rubbish in [vec![0; 8], [vec![0; 8], vec![1, 0], vec![b'x'; 1014]].concat()] {
         let mut copy = Copy::of(EXPIRED);
         copy.files = [("ledger_1".to_owned(), rubbish)].into();
@@ -281,7 +284,7 @@ proptest! {
         thread_local!(static ENTRIES: Vec<Vec<u8>> = [entries(EXPIRED), entries(FLIPFLOP)].concat());
         let mut bytes = ENTRIES.with(|entries| entries[pick % entries.len()].clone());
         for (at, with) in flips {
-            // The first kilobyte contains the structure; the rest is mostly one large value.
+            // Mutate only the first kilobyte, which holds the entry's structure. The rest is mostly one large value.
             let at = at % bytes.len().min(1024);
             bytes[at] ^= with;
         }

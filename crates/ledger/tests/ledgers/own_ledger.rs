@@ -1,4 +1,4 @@
-//! A ledger written with this crate, verified by the same rules as CCF's.
+//! Verifies ledgers written by this crate under the same rules as CCF's ledgers.
 
 use crypto::{
     AesKey, Curve, SigningKey,
@@ -96,7 +96,7 @@ fn receipts_with_parts_of_another_transaction_are_rejected() {
     }
 }
 
-/// An entry must match the receipt in each input of the leaf, not only in its digest.
+/// An entry must match the receipt in every input of the Merkle leaf, not just in its write set digest.
 #[test]
 fn an_entry_with_other_claims_or_evidence_is_refused() {
     let service = build(tempfile::tempdir().unwrap().path());
@@ -122,7 +122,8 @@ fn an_entry_with_other_claims_or_evidence_is_refused() {
     }
 }
 
-/// Attachments do not affect the proof of a COSE receipt, and a later one replaces an earlier one.
+/// Attachments do not affect a COSE receipt's proof, and a new attachment replaces an existing attachment with the same
+/// name.
 #[test]
 fn a_cose_receipt_carries_attachments() {
     let service = build(tempfile::tempdir().unwrap().path());
@@ -161,7 +162,7 @@ fn a_cose_receipt_carries_attachments() {
     );
 }
 
-/// A receipt of a signature by an earlier identity of the service, endorsed by the current one.
+/// Uses a receipt signed under a previous service identity, which the current identity has endorsed.
 #[test]
 fn endorsements_lead_to_the_current_service() {
     let service = Service::new();
@@ -183,12 +184,12 @@ fn endorsements_lead_to_the_current_service() {
     verify(&receipt(Vec::new()), &service.certificate).unwrap();
     verify(&receipt(vec![endorsement.clone()]), &certificate).unwrap();
     assert!(verify(&receipt(Vec::new()), &certificate).is_err());
-    // Somebody may know the earlier identity only.
+    // The receipt also verifies for a client that knows only the previous identity.
     verify(&receipt(vec![endorsement.clone()]), &service.certificate).unwrap();
     assert!(verify(&receipt(vec![endorsement.clone(), endorsement]), &certificate).is_err());
 }
 
-/// Checks that a correctly signed ledger in which `act` violates a rule is rejected.
+/// Asserts that a correctly signed ledger is rejected with the `expected` error after `act` has violated a rule.
 fn fails(expected: &str, act: &dyn Fn(&mut Service)) {
     let mut service = Service::new();
     let genesis = service.genesis();
@@ -225,7 +226,7 @@ fn only_endorsed_and_trusted_nodes_sign() {
         writes.put(tables::NODES_ENDORSED_CERTIFICATES, id, s.node_pem.clone());
         s.commit(&writes, 0);
     });
-    // A node that is removed before it was trusted has no certificate; CCF removes its record anyway.
+    // A node that is removed before being trusted has no certificate, but CCF still removes its certificate record.
     let mut service = Service::new();
     let genesis = service.genesis();
     service.commit(&genesis, 0);
@@ -283,7 +284,7 @@ fn a_signature_has_its_three_tables_and_nothing_else() {
         }
         writes
     };
-    // In some ledgers of CCF 7 only the service signs, without claims.
+    // Some CCF 7 ledgers are signed only by the service. Such a signature must still have no claims.
     fails("claims digest of a signature", &|s| {
         let writes = without(s, tables::SIGNATURES);
         s.commit(&writes, 0);
@@ -307,7 +308,7 @@ fn a_signature_has_its_three_tables_and_nothing_else() {
     });
 }
 
-/// If only the signed root reveals the replacement, the error names the replaced transaction.
+/// If a replaced transaction is revealed only by the signed root, the error must still identify that transaction.
 #[test]
 fn a_replaced_transaction_is_named() {
     let mut service = Service::new();

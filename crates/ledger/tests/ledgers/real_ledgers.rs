@@ -1,4 +1,4 @@
-//! Ledgers written by CCF: verified, decrypted, and reproduced byte for byte.
+//! Verifies and decrypts ledgers written by CCF, and reproduces them byte for byte.
 
 use crypto::{Certificate, sha256};
 use kv::{TxId, UNIT_KEY};
@@ -81,7 +81,7 @@ fn the_states_of_a_recovered_service() {
     assert_eq!(certificates[2], certificates[4]);
 }
 
-/// Recovers the secrets from shares, decrypts the private parts, and reproduces every entry.
+/// Recovers the ledger secrets from the shares, decrypts the private domains and re-encodes every entry.
 #[test]
 fn every_entry_opens_and_is_written_again_byte_for_byte() {
     for name in [EXPIRED, FLIPFLOP] {
@@ -156,7 +156,7 @@ fn signatures_are_written_as_ccf_writes_them() {
     }
 }
 
-/// The receipt of each transaction, as returned by the node that wrote the next signature.
+/// Builds each transaction's receipt as the node that wrote the next signature would return it.
 #[test]
 fn receipts_of_every_transaction() {
     for (name, expected_cose) in [(EXPIRED, 45), (FLIPFLOP, 10)] {
@@ -322,7 +322,7 @@ fn contents_are_shown() {
     );
 }
 
-/// Returns the signature that covers a transaction, with its COSE message if it has one.
+/// Returns the first node signature after `seqno`, with the service's COSE signature if there is one.
 fn signature_after(entries: &[ledger::entry::Entry<'_>], seqno: u64) -> Option<(NodeSignature, Option<Vec<u8>>)> {
     entries
         .iter()

@@ -1,4 +1,4 @@
-//! Snapshots: round trips, modifications of every byte, and a snapshot written by CCF.
+//! Tests snapshots: round trips, detection of modified bytes, and compatibility with a snapshot written by CCF.
 
 use std::io::Cursor;
 
@@ -23,19 +23,18 @@ use crate::{
     own::{Service, single, write},
 };
 
-/// A service with its state.
+/// A test service together with its key-value state and view history.
 struct World {
     service: Service,
     state: State,
     views: Vec<TxId>,
 }
 
-/// A snapshot file.
 #[derive(Clone)]
 struct Taken {
     name: SnapshotName,
     bytes: Vec<u8>,
-    /// Offset of the receipt.
+    /// Length of the snapshot entry, which is also the offset of the receipt.
     entry_len: usize,
     digest: Digest,
 }
@@ -85,12 +84,13 @@ impl World {
         (bytes, digest)
     }
 
-    /// Writes a snapshot of the state, which ends with a signature. The service continues with evidence and signature.
+    /// Snapshots the state, which must end with a signature, then appends the evidence transaction and another
+    /// signature.
     fn take(&mut self) -> Taken {
         self.take_with(false)
     }
 
-    /// Writes the same with a node's receipt, or with one of the service, as in CCF 7.
+    /// Takes a snapshot with a node's receipt or, if `cose` is set, with a service COSE receipt as in CCF 7.
     fn take_with(&mut self, cose: bool) -> Taken {
         let (mut bytes, digest) = self.entry();
         let entry_len = bytes.len();
@@ -187,7 +187,7 @@ fn play(world: &mut World, steps: &[Step]) {
     world.sign();
 }
 
-/// Returns the first transactions of non-empty views.
+/// Removes the empty views from a view history.
 fn compact(views: &[TxId]) -> Vec<TxId> {
     let mut compact = views.to_vec();
     compact.dedup_by(|next, first| {
@@ -215,7 +215,7 @@ proptest! {
         prop_assert_eq!(restored.evidence, TxId::new(world.service.view, taken.name.evidence));
         prop_assert_eq!((restored.tree.size(), restored.tree.root()), (tree.size(), tree.root()));
         prop_assert_eq!(Snapshot::read(taken.name, taken.bytes.as_slice()).unwrap().name(), taken.name);
-        // Writing the restored state again yields the same bytes, without any private value in the clear.
+        // Snapshotting the restored state reproduces the same bytes.
         let again = World { state: restored.state, views: restored.view_history, ..world };
         prop_assert_eq!(again.entry().0, &taken.bytes[..taken.entry_len]);
     }
@@ -235,7 +235,7 @@ fn values_larger_than_a_piece() {
     world.sign();
     let taken = world.take();
     assert_eq!(world.restore(taken.name, &taken.bytes).unwrap().state, world.state);
-    // A reader that returns a few bytes at a time.
+    // Restore again through a reader that returns only a few bytes at a time.
     let drip = Drip(&taken.bytes, 1);
     let read = restore(
         taken.name,
@@ -266,7 +266,7 @@ fn private_values_are_encrypted() {
     assert!(has(b"public:app") && !has(b"a secret") && !has(b"private"));
 }
 
-/// Flips a bit in a sample of the bytes (all bits with `EVERY_BYTE=1`).
+/// Flips one bit in each of a sample of the snapshot's bytes, or every bit if `EVERY_BYTE=1` is set.
 #[test]
 fn every_modified_byte_is_detected() {
     for cose in [false, true] {
@@ -297,7 +297,8 @@ fn every_modified_byte_is_detected() {
     }
 }
 
-/// With a ledger that contains the evidence, with one that ends before it, and with one of another service.
+/// Checks the snapshot against three ledgers: one that contains the evidence transaction, one that ends before it, and
+/// one from another service.
 #[test]
 fn a_snapshot_with_a_cose_receipt_is_verified_beside_a_ledger() {
     let mut world = small();
@@ -369,7 +370,7 @@ fn another_name_secret_or_service() {
     assert!(error.unwrap_err().to_string().contains("was not issued by the service"));
 }
 
-/// The version of the new secret is only in the snapshot.
+/// The caller has the new key but not its version, which only the snapshot records.
 #[test]
 fn a_rekey_is_followed() {
     let mut world = small();
@@ -413,7 +414,7 @@ fn a_rekey_is_followed() {
             "{error}"
         );
     }
-    // Another key for that version, and a modified file: the file is at fault.
+    // If the key is missing and the file is also modified, the error must blame the file.
     let mut changed = taken.bytes.clone();
     changed[taken.entry_len - 1] ^= 1;
     let error =
@@ -421,7 +422,7 @@ fn a_rekey_is_followed() {
     assert!(error.to_string().starts_with("snapshot digest"), "{error}");
 }
 
-/// A state that does not end with a signature could not be restored, so it is not written.
+/// A state that does not end with a signature could not be restored, so sealing it must fail.
 #[test]
 fn states_without_a_final_signature_are_not_written() {
     let mut world = small();
@@ -450,7 +451,7 @@ fn states_without_a_final_signature_are_not_written() {
     assert!(error.contains("is not a signature"), "{error}");
 }
 
-/// Returns the state after the transactions of a ledger.
+/// Replays the first `upto` transactions of a fixture ledger, and returns the state, ledger secrets and Merkle tree.
 fn replay(name: &str, upto: u64) -> (State, LedgerSecrets, Tree) {
     let bytes = entries(name);
     let entries = decoded(&bytes);
@@ -465,8 +466,8 @@ fn replay(name: &str, upto: u64) -> (State, LedgerSecrets, Tree) {
     (state, secrets, tree)
 }
 
-/// CCF's snapshot equals the state of its ledger, and the snapshot written by this crate differs only in the order of
-/// entries.
+/// CCF's snapshot must equal the replayed state of its ledger. A snapshot written by this crate may differ only in the
+/// order of entries.
 #[test]
 fn a_snapshot_of_ccf_is_the_state_of_its_ledger() {
     let name: SnapshotName = "snapshot_61_62.committed".parse().unwrap();

@@ -1,4 +1,5 @@
-//! Only the service itself, or nodes with its certificates, can continue its ledger, regardless of the records in it.
+//! Tests that only the service, or a node with a service-issued certificate, can extend a ledger, whatever the ledger's
+//! own records say.
 
 use crypto::{Certificate, Curve, SigningKey, issue::self_signed};
 use kv::{TxId, UNIT_KEY, WriteSet};
@@ -12,7 +13,7 @@ use serde_json::json;
 
 use crate::own::{Service, VALIDITY, single, write, write_chunks};
 
-/// A service whose first transaction is signed, at 2.
+/// Creates a service whose first transaction is covered by a signature at seqno 2.
 fn founded() -> Service {
     let mut service = Service::new();
     let genesis = service.genesis();
@@ -21,7 +22,7 @@ fn founded() -> Service {
     service
 }
 
-/// Signs without the key of the service, as the node with this id.
+/// Appends a signature from the node `id`, without the service's COSE signature.
 fn sign_as(service: &mut Service, id: &str) {
     let mut writes = WriteSet::default();
     for (table, values) in service
@@ -47,7 +48,7 @@ fn sign_as_node(service: &mut Service) {
     sign_as(service, &id);
 }
 
-/// Continues with another node, which has a self-signed certificate.
+/// Switches to a new node with a self-signed certificate, recorded in the ledger by `names`.
 fn take_over(service: &mut Service, names: &dyn Fn(&str, &str) -> WriteSet) {
     service.node = SigningKey::generate(Curve::P384).unwrap();
     service.node_pem = self_signed(&service.node, "CCF Node", &[], VALIDITY).unwrap().to_pem();
@@ -55,14 +56,14 @@ fn take_over(service: &mut Service, names: &dyn Fn(&str, &str) -> WriteSet) {
     service.commit(&writes, 0);
 }
 
-/// Records the node as in CCF 2 and later.
+/// Returns the writes that register a node in CCF 2 and later.
 fn endorsed(id: &str, pem: &str) -> WriteSet {
     let mut writes = write(tables::NODES_INFO, id, r#"{"status":"Trusted"}"#);
     writes.put(tables::NODES_ENDORSED_CERTIFICATES, id.to_owned(), pem.to_owned());
     writes
 }
 
-/// Records the node as in CCF 1.
+/// Returns the writes that register a node in CCF 1.
 fn with_own_certificate(id: &str, pem: &str) -> WriteSet {
     write(
         tables::NODES_INFO,
@@ -112,12 +113,12 @@ fn a_ledger_that_another_node_continues_is_not_that_of_the_service() {
                 .contains("a node that only the ledger itself vouches for"),
             "{error}"
         );
-        // Without an expected service, the report contains a warning.
+        // If no service certificate is expected, verification succeeds and the report flags the unendorsed signature.
         assert_eq!(verified(&service, None).unwrap().nodes_alone, Some(TxId::new(2, 5)));
     }
 }
 
-/// A certificate of the service for this node does not apply to its replacement.
+/// A service-issued certificate for a node ID must not carry over to a replacement key under that ID.
 #[test]
 fn a_node_cannot_be_given_another_key() {
     let mut service = founded();
@@ -133,7 +134,7 @@ fn a_node_cannot_be_given_another_key() {
     );
 }
 
-/// Ledgers of old services have no signatures of the service itself, and those of CCF 1 no certificates issued by it.
+/// Old ledgers have no service COSE signatures, and CCF 1 ledgers also have no service-issued node certificates.
 #[test]
 fn an_old_ledger_verifies_with_a_reported_limitation() {
     let mut service = founded();

@@ -1,5 +1,5 @@
-//! Signature transactions by release of CCF: signed by a node (since 1.0), by the service as well (since 6.0), or by
-//! the service alone (since 7.0, if so configured).
+//! Decodes and checks signature transactions. They are signed by a node (since CCF 1.0), by both a node and the service
+//! (since 6.0), or optionally by the service alone (since 7.0).
 
 use bytes::Bytes;
 use crypto::Digest;
@@ -13,7 +13,7 @@ use crate::{
     verify::{identity_chain::POST_QUANTUM, network::Network},
 };
 
-/// Returns whether a transaction is a signature transaction: it writes a signature table.
+/// Returns whether a transaction writes to a signature table, which makes it a signature transaction.
 pub(in crate::verify) fn is_signature(writes: &WriteSet) -> bool {
     writes.map(tables::SIGNATURES).is_some() || writes.map(tables::COSE_SIGNATURES).is_some()
 }
@@ -22,11 +22,11 @@ pub(in crate::verify) fn is_signature(writes: &WriteSet) -> bool {
 #[derive(Debug, Clone)]
 pub(super) struct SignatureTx {
     pub(super) tx_id: TxId,
-    /// A node's signature, and its JSON.
+    /// The node's signature and its original JSON encoding.
     node: Option<(NodeSignature, Bytes)>,
     /// The service's COSE signature.
     pub(super) cose: Option<Vec<u8>>,
-    /// The COSE signature with the service's ML-DSA key.
+    /// The COSE signature made with the service's ML-DSA key.
     pub(super) post_quantum: Option<Vec<u8>>,
     /// The serialised Merkle tree.
     pub(super) tree: Bytes,
@@ -35,7 +35,7 @@ pub(super) struct SignatureTx {
 }
 
 impl SignatureTx {
-    /// Decodes a signature transaction; `None` for other transactions.
+    /// Decodes a signature transaction. Returns `None` for any other transaction.
     pub(super) fn read(entry: &Entry<'_>) -> Result<Option<Self>> {
         if !is_signature(&entry.public) {
             return Ok(None);
@@ -70,19 +70,20 @@ impl SignatureTx {
         }
     }
 
-    /// Returns the node's signature, if any.
     pub(super) fn node(&self) -> Option<&NodeSignature> {
         self.node.as_ref().map(|(signature, _)| signature)
     }
 
-    /// Returns whether the node's signature names a committed transaction, as in CCF 1 and 2 only.
+    /// Returns whether the node's signature reports a committed transaction, which only CCF 1 and 2 do.
     pub(super) fn names_commit(&self) -> bool {
         self.node()
             .is_some_and(|node| (node.commit_seqno, node.commit_view) != (0, 0))
     }
 
-    /// Checks the parts of the last signature in a ledger that neither it nor another signature covers: they must have
-    /// CCF's exact encoding. `earlier` are the previous signatures, if this one may be from CCF 1 or 2.
+    /// Checks that the unsigned parts of a ledger's last signature transaction use CCF's exact encoding, since no later
+    /// signature covers them.
+    ///
+    /// `earlier` lists the previous signatures if this signature may come from CCF 1 or 2.
     pub(super) fn check_form(&self, network: &Network, earlier: Option<&[TxId]>) -> Result {
         if self.claims_digest != [0; 32] {
             return Err(LedgerError::differs(
@@ -127,8 +128,10 @@ impl SignatureTx {
         Err(LedgerError::differs(field, "zeros", "non-zero"))
     }
 
-    /// Returns whether a signature of CCF 1 or 2 can name this transaction as committed: an earlier signature, or (in
-    /// later releases) the latest transaction of the view, which is after the previous signature.
+    /// Returns whether a CCF 1 or 2 signature could report `committed` as its committed transaction.
+    ///
+    /// It must be a previous signature or, in later versions, the view's latest transaction, which comes after the
+    /// previous signature.
     fn can_follow(&self, committed: TxId, earlier: &[TxId]) -> bool {
         let after = earlier.last().map_or(0, |last| last.seqno);
         let is_latest = (after..self.tx_id.seqno).contains(&committed.seqno) && committed.view == self.tx_id.view;
@@ -136,7 +139,7 @@ impl SignatureTx {
     }
 }
 
-/// Checks that a signature transaction writes no other table, and has no private part.
+/// Checks that a signature transaction writes only to the signature and tree tables, and has no private domain.
 fn check_tables(entry: &Entry<'_>) -> Result {
     let expected = [tables::COSE_SIGNATURES, tables::SIGNATURES, tables::TREE];
     let other = entry
