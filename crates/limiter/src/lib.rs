@@ -1,6 +1,7 @@
-//! Admission control: bounds concurrent work by number, by bytes and by caller.
+//! Admission control that limits concurrent work by count, by bytes and per caller.
 //!
-//! Work over a limit is refused immediately. Nothing queues here: a queue for a place in a queue would need a limit, too.
+//! Work that would exceed a limit is rejected immediately rather than queued, because a queue would need a limit of its
+//! own.
 //!
 //! ```
 //! use limiter::{Limit, Limiter};
@@ -22,23 +23,23 @@ use std::{
     },
 };
 
-/// The bounds of one kind of work.
+/// The concurrency limits for one kind of work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limit {
-    /// The work as a plural noun, for refusals and for the documentation: "event streams".
+    /// A plural noun for the work, such as "event streams", used in error messages and documentation.
     pub name: &'static str,
-    /// Units of work in progress.
+    /// Maximum number of concurrent units of work.
     pub slots: usize,
-    /// Bytes that they hold together.
+    /// Maximum total bytes held by all concurrent units of work.
     pub bytes: u64,
-    /// Units of work in progress of one caller.
+    /// Maximum number of concurrent units of work for a single caller.
     pub slots_per_caller: usize,
-    /// Seconds after which a refused caller may retry: how long such work takes, roughly.
+    /// Seconds after which a rejected caller can retry. This should be roughly how long a unit of work takes.
     pub retry_after: u32,
 }
 
 impl Limit {
-    /// Bounds the number of units in progress.
+    /// Creates a limit on the number of concurrent units of work.
     #[must_use]
     pub const fn slots(name: &'static str, slots: usize) -> Self {
         Self {
@@ -50,19 +51,19 @@ impl Limit {
         }
     }
 
-    /// Bounds the bytes that all units in progress hold together.
+    /// Creates a limit on the total bytes held by all concurrent units of work.
     #[must_use]
     pub const fn bytes(name: &'static str, bytes: u64) -> Self {
         Self::slots(name, usize::MAX).and_bytes(bytes)
     }
 
-    /// Bounds the bytes as well.
+    /// Adds a limit on the total bytes held.
     #[must_use]
     pub const fn and_bytes(self, bytes: u64) -> Self {
         Self { bytes, ..self }
     }
 
-    /// Bounds the share of each caller as well.
+    /// Adds a limit on each caller's number of concurrent units of work.
     #[must_use]
     pub const fn per_caller(self, slots_per_caller: usize) -> Self {
         Self {
@@ -71,14 +72,14 @@ impl Limit {
         }
     }
 
-    /// Sets the seconds after which a refused caller may retry; 1 unless set.
+    /// Sets the number of seconds after which a rejected caller can retry. The default is 1.
     #[must_use]
     pub const fn retry_after(self, retry_after: u32) -> Self {
         Self { retry_after, ..self }
     }
 }
 
-/// Admits work within a [`Limit`]. Clones share the limit.
+/// Admits work within a [`Limit`]. Clones share the same usage counters.
 #[derive(Debug, Clone)]
 pub struct Limiter {
     shared: Arc<Shared>,
@@ -89,11 +90,11 @@ struct Shared {
     limit: Limit,
     slots: AtomicUsize,
     bytes: AtomicU64,
-    /// Slots in use of each caller that has any.
+    /// Number of slots in use per caller. Callers with no slots have no entry.
     callers: Mutex<HashMap<String, usize>>,
 }
 
-/// One unit of work in progress; dropping it releases its share of the limit.
+/// A permit for one unit of work. Dropping it releases its slot and bytes.
 #[derive(Debug)]
 pub struct Permit {
     shared: Arc<Shared>,
@@ -102,28 +103,26 @@ pub struct Permit {
     caller: Option<String>,
 }
 
-/// A limit that refused work.
+/// The error returned when admitting work would exceed a limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Exceeded {
-    /// The limit.
     pub limit: Limit,
-    /// Which of its bounds.
+    /// The bound that would have been exceeded.
     pub bound: Bound,
 }
 
-/// A bound of a [`Limit`].
+/// Identifies one of the bounds in a [`Limit`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bound {
-    /// [`Limit::slots`]
+    /// The total number of slots ([`Limit::slots`]).
     Slots,
-    /// [`Limit::bytes`]
+    /// The total number of bytes ([`Limit::bytes`]).
     Bytes,
-    /// [`Limit::slots_per_caller`]
+    /// The number of slots per caller ([`Limit::slots_per_caller`]).
     SlotsPerCaller,
 }
 
 impl Limiter {
-    /// Creates a limiter without work in progress.
     #[must_use]
     pub fn new(limit: Limit) -> Self {
         let (slots, bytes, callers) = Default::default();
@@ -140,16 +139,16 @@ impl Limiter {
     /// Admits one unit of work.
     ///
     /// # Errors
-    /// [`Exceeded`]
+    /// Returns [`Exceeded`] if all slots are in use.
     pub fn admit(&self) -> Result<Permit, Exceeded> {
         self.admit_bytes(0)
     }
 
-    /// Admits one unit of work that holds `bytes`. One that is larger than the limit is admitted alone, and counts as the
-    /// whole limit.
+    /// Admits one unit of work that holds `bytes`. A unit that is larger than the byte limit counts as the whole limit,
+    /// so it is admitted only if no other bytes are held.
     ///
     /// # Errors
-    /// [`Exceeded`]
+    /// Returns [`Exceeded`] if all slots are in use or the bytes are not available.
     pub fn admit_bytes(&self, bytes: u64) -> Result<Permit, Exceeded> {
         let position = self.shared.take_slot()?;
         let mut permit = Permit {
@@ -162,10 +161,10 @@ impl Limiter {
         Ok(permit)
     }
 
-    /// Admits one unit of work of a caller.
+    /// Admits one unit of work on behalf of `caller`.
     ///
     /// # Errors
-    /// [`Exceeded`]
+    /// Returns [`Exceeded`] if all slots, or all of this caller's slots, are in use.
     pub fn admit_caller(&self, caller: impl Into<String>) -> Result<Permit, Exceeded> {
         let caller = caller.into();
         self.shared.take_share(&caller)?;
@@ -181,7 +180,7 @@ impl Limiter {
         }
     }
 
-    /// Returns the number of units in progress.
+    /// Returns the number of units of work in progress.
     #[must_use]
     pub fn in_use(&self) -> usize {
         self.shared.slots.load(Relaxed)
@@ -189,7 +188,7 @@ impl Limiter {
 }
 
 impl Shared {
-    /// Takes a slot and returns how many are in use with it.
+    /// Takes a slot and returns the number of slots now in use.
     fn take_slot(&self) -> Result<usize, Exceeded> {
         let next = |used: usize| (used < self.limit.slots).then_some(used + 1);
         let before = self
@@ -231,16 +230,16 @@ impl Shared {
 }
 
 impl Permit {
-    /// Returns the number of units that were in progress when this one was admitted, itself included.
+    /// Returns the number of units of work that were in progress when this permit was issued, including its own.
     #[must_use]
     pub fn position(&self) -> usize {
         self.position
     }
 
-    /// Raises the bytes that this unit holds; fewer than it holds change nothing.
+    /// Increases the bytes held by this permit to `bytes`. Does nothing if the permit already holds at least that many.
     ///
     /// # Errors
-    /// [`Exceeded`]; the permit stays as it was.
+    /// Returns [`Exceeded`] if the bytes are not available, leaving the permit unchanged.
     pub fn grow_to(&mut self, bytes: u64) -> Result<(), Exceeded> {
         let limit = self.shared.limit.bytes;
         let more = bytes.min(limit).saturating_sub(self.bytes);
