@@ -1,8 +1,10 @@
-//! TCP connections to a name with several addresses, of which some may lead nowhere (RFC 8305, "Happy Eyeballs").
+//! Opens TCP connections to hosts with several IP addresses, some of which may be unreachable (RFC 8305, "Happy
+//! Eyeballs").
 //!
-//! Networks gain IPv6 addresses before they have a route for them. A connection to all addresses in turn then waits until the first
-//! one has timed out, which is longer than most callers wait. Here the next attempt begins a moment later, beside the earlier ones,
-//! and the first connection counts. HTTP clients of `reqwest` do the same by themselves.
+//! Networks often have IPv6 addresses before they have an IPv6 route. Trying each address in sequence then blocks until
+//! the first attempt times out, which takes longer than most callers wait. This crate instead starts the next attempt
+//! after a short delay, in parallel with those still pending, and uses the first connection that succeeds. `reqwest`
+//! clients already do this automatically.
 
 use std::{
     io::{self, ErrorKind},
@@ -16,25 +18,25 @@ use tokio::{
     time::sleep,
 };
 
-/// Time after which the next address is tried beside the earlier ones (RFC 8305 section 5).
+/// Delay before the next address is tried in parallel with the pending attempts (RFC 8305 section 5).
 const NEXT_AFTER: Duration = Duration::from_millis(250);
 
-/// Connects to the first address of a target that answers, such as `node.example:8080`.
+/// Resolves a target such as `node.example:8080`, and connects to whichever of its addresses accepts first.
 ///
 /// # Errors
-/// The name is unknown, or no address accepts a connection. The caller sets the time limit.
+/// Fails if the name does not resolve or no address accepts a connection. The caller is responsible for the timeout.
 pub async fn connect(target: impl ToSocketAddrs) -> io::Result<TcpStream> {
     let addresses: Vec<SocketAddr> = lookup_host(target).await?.collect();
     connect_to_any(&addresses).await
 }
 
-/// Connects to the first of these addresses that answers.
+/// Connects to whichever of `addresses` accepts first.
 ///
 /// # Errors
-/// That of the last attempt, if none accepts a connection.
+/// Returns the last attempt's error if no address accepts a connection.
 pub async fn connect_to_any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
     let mut next = interleaved(addresses).into_iter();
-    // Dropping the set ends the attempts that were slower.
+    // Dropping the `JoinSet` cancels the slower attempts.
     let mut attempts = JoinSet::new();
     let mut failure = io::Error::new(ErrorKind::NotFound, "the host name did not resolve to any address");
     loop {
@@ -54,7 +56,7 @@ pub async fn connect_to_any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
     }
 }
 
-/// Returns the addresses with those of both families in turn, beginning with the family that the resolver prefers.
+/// Reorders addresses to alternate between IPv6 and IPv4, starting with the family that the resolver prefers.
 fn interleaved(addresses: &[SocketAddr]) -> Vec<SocketAddr> {
     let prefers_v6 = addresses.first().is_some_and(SocketAddr::is_ipv6);
     let (preferred, others): (Vec<SocketAddr>, Vec<SocketAddr>) =
@@ -99,7 +101,8 @@ mod tests {
         assert_eq!(interleaved(&[]), []);
     }
 
-    /// Returns the address of a socket that leaves connections without an answer, and what keeps it so: its queue is full.
+    /// Creates a listener that never responds to new connections because its accept queue is full. Returns its address,
+    /// plus the connections and listener that must stay alive to keep the queue full.
     async fn silent() -> (SocketAddr, Vec<TcpStream>, TcpListener) {
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
         socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();

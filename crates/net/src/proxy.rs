@@ -1,8 +1,8 @@
-//! Connections through an HTTP proxy, for machines that reach others by one only.
+//! HTTP proxy support for machines that can only reach other hosts through a proxy.
 //!
-//! The environment variables of curl name the proxy and its exceptions ([`settings`]). A [`Route`] is the way to one URL: it
-//! configures the HTTP client, and explains its errors. Behind a proxy, TLS still ends at the server of the URL: the proxy
-//! carries the bytes of a tunnel (`CONNECT`).
+//! The proxy and its exceptions are configured with the same environment variables as in curl (see [`settings`]). A
+//! [`Route`] describes how to reach one URL: it configures the HTTP client and adds context to its errors. TLS still
+//! terminates at the URL's server, because the proxy only relays the bytes of a `CONNECT` tunnel.
 
 mod connect;
 mod settings;
@@ -25,13 +25,15 @@ pub use connect::tls_for_public_servers;
 pub use settings::direct_on_this_machine;
 use settings::{Target, proxy_for};
 
-/// Returns the builder from which every HTTP client starts. It follows no redirects, and it sends no `Referer` header if the
-/// caller enables them: that header would pass the previous URL, including any token in its query, to another server.
+/// Returns the base builder for every HTTP client. Redirects are disabled. Even if the caller enables them, no
+/// `Referer` header is sent, because it would leak the previous URL, including any token in its query, to another
+/// server.
 pub fn client_builder() -> ClientBuilder {
     ClientBuilder::new().redirect(Policy::none()).referer(false)
 }
 
-/// An environment variable that does not name a usable proxy. The text never has its value, which may contain a password.
+/// An environment variable does not specify a usable proxy. The error message omits the variable's value, which may
+/// contain a password.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{variable} {why}")]
 pub struct ProxyError {
@@ -39,17 +41,17 @@ pub struct ProxyError {
     why: &'static str,
 }
 
-/// An HTTP proxy. It is printed without its password.
+/// An HTTP proxy. Its `Display` and `Debug` output omits the password.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Proxy {
-    /// The environment variable that names it.
+    /// The environment variable that specifies this proxy.
     variable: &'static str,
-    /// Whether the connection to the proxy itself is encrypted.
+    /// Whether the connection to the proxy itself uses TLS.
     is_tls: bool,
     /// Host name or IP address, without brackets.
     host: String,
     port: u16,
-    /// Name and password, as they are sent: `NAME:PASSWORD`.
+    /// Credentials in the form in which they are sent: `NAME:PASSWORD`.
     credentials: Option<Zeroizing<String>>,
 }
 
@@ -66,7 +68,7 @@ impl fmt::Debug for Proxy {
     }
 }
 
-/// Formats host and port as in a URL.
+/// Formats `host:port` for a URL, with brackets around an IPv6 address.
 fn authority(host: &str, port: u16) -> String {
     if host.contains(':') {
         format!("[{host}]:{port}")
@@ -75,30 +77,31 @@ fn authority(host: &str, port: u16) -> String {
     }
 }
 
-// The way to the server of a URL: directly, through a tunnel, or by a request to the proxy.
+// A URL's server is reached in one of three ways: directly, through a tunnel, or by sending the request to the proxy.
 
-/// The way to the server of one URL.
+/// Describes how to reach a URL's server, either directly or through a proxy.
 #[derive(Debug)]
 pub struct Route {
     target: Option<Target>,
     proxy: Option<Proxy>,
-    /// The tunnel to the server; `None` for requests that the proxy itself answers, which are those to http URLs.
+    /// The tunnel to the server. `None` if no tunnel is needed, as for `http` URLs, whose requests are sent to the
+    /// proxy itself.
     tunnel: Option<Tunnel>,
 }
 
 impl Route {
-    /// Chooses the way to the server of a URL, without connecting.
+    /// Selects the route to a URL's server, without connecting.
     ///
     /// # Errors
-    /// [`ProxyError`] for a variable that names no usable proxy.
+    /// Returns [`ProxyError`] if the applicable environment variable does not specify a usable proxy.
     pub fn to(url: &str) -> Result<Self, ProxyError> {
         Self::choose(url, false)
     }
 
-    /// As [`Self::to`], but directly for loopback addresses, whatever the variables say.
+    /// Like [`Self::to`], but always connects to loopback addresses directly, regardless of the environment variables.
     ///
     /// # Errors
-    /// As [`Self::to`].
+    /// See [`Self::to`].
     pub fn to_other_machine(url: &str) -> Result<Self, ProxyError> {
         Self::choose(url, true)
     }
@@ -131,7 +134,7 @@ impl Route {
         self.proxy.is_some()
     }
 
-    /// Has an HTTP client take this way, and no other one. The client is for the server of the URL only.
+    /// Configures an HTTP client to use only this route. The client must be used only for this route's server.
     pub fn configure(&self, client: ClientBuilder) -> ClientBuilder {
         let client = client.no_proxy();
         if let Some(tunnel) = &self.tunnel {
@@ -143,7 +146,8 @@ impl Route {
         }
     }
 
-    /// Completes the reason of a failed connection: with what the proxy has said, or else its name.
+    /// Adds proxy context to a connection error message. Returns the tunnel's error if there is one, and otherwise
+    /// appends the proxy's URL to `why`.
     #[must_use]
     pub fn explain(&self, why: String) -> String {
         let Some(proxy) = &self.proxy else { return why };
@@ -151,7 +155,7 @@ impl Route {
         said.unwrap_or_else(|| format!("{why} (through the proxy {proxy})"))
     }
 
-    /// Returns whether the server accepts a connection now.
+    /// Returns whether the server currently accepts connections.
     pub async fn accepts_connections(&self) -> bool {
         let Some(Target { host, port, .. }) = &self.target else {
             return false;
@@ -163,7 +167,8 @@ impl Route {
     }
 }
 
-/// Returns the innermost cause of a failed connection or request, which is the specific one: the outer ones repeat the URL.
+/// Returns the innermost cause of a connection or request error. That cause is the most specific, whereas the outer
+/// errors only repeat the URL.
 #[must_use]
 pub fn root_cause(error: &dyn Error) -> String {
     let mut cause = error;
@@ -173,8 +178,9 @@ pub fn root_cause(error: &dyn Error) -> String {
     cause.to_string()
 }
 
-/// Returns how long a server asks its clients to wait: `Retry-After`, which is a number of seconds or a date (RFC 9110 section
-/// 10.2.3). A date counts from that of the response, so that the clocks of both machines may differ.
+/// Returns the delay requested by the `Retry-After` header, which is either a number of seconds or a date (RFC 9110
+/// section 10.2.3). A date is measured against the response's `Date` header, to tolerate clock skew between client and
+/// server.
 #[must_use]
 pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let text = |name| Some(headers.get(name)?.to_str().ok()?.trim());
@@ -188,8 +194,8 @@ pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     Some(end.duration_since(now).unwrap_or_default())
 }
 
-/// Returns the setting for an HTTP client that is used for several servers. The client verifies a proxy as it verifies them. A
-/// variable that names no usable proxy is ignored.
+/// Returns the proxy setting for an HTTP client that talks to several servers. The client verifies the proxy with the
+/// same TLS configuration as the servers. An environment variable that does not specify a usable proxy is ignored.
 #[must_use]
 pub fn for_any_server() -> reqwest::Proxy {
     reqwest::Proxy::custom(|url| {
@@ -204,7 +210,7 @@ pub fn for_any_server() -> reqwest::Proxy {
 }
 
 impl Proxy {
-    /// Returns the proxy for requests that it answers itself, as those to http URLs.
+    /// Returns the `reqwest` setting for requests that are sent to the proxy without a tunnel, as for `http` URLs.
     fn for_plain_requests(&self) -> Option<reqwest::Proxy> {
         let proxy = reqwest::Proxy::http(self.to_string()).ok()?;
         let Some(credentials) = &self.credentials else {

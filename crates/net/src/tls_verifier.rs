@@ -1,9 +1,8 @@
-//! Verifies the other side of a TLS connection: that it has the key of its certificate, and that the caller accepts this
-//! certificate.
+//! Verifies a TLS peer: that it holds the private key for its certificate, and that the caller accepts the certificate.
 //!
-//! The connections of this project trust the certificate of a service, the key of a node, or attested keys, and never the
-//! roots of the system. Each states in a function which certificates it accepts. [`PeerVerifier`] calls this function,
-//! and verifies the signature of the handshake, which is the same for all of them.
+//! Connections in this project trust a service certificate, a node key or attested keys, and never the system's root
+//! certificates. Each caller supplies a function that decides which certificates to accept. [`PeerVerifier`] calls that
+//! function and verifies the handshake signature, which works the same way for every caller.
 
 use std::fmt;
 
@@ -15,22 +14,23 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
-/// Certificates and name of a server in a handshake.
+/// The certificates that a server presents in a TLS handshake, with the context needed to verify them.
 #[derive(Debug, Clone, Copy)]
 pub struct PresentedServer<'a> {
-    /// Certificate of the server.
+    /// The server's end-entity certificate.
     pub certificate: &'a CertificateDer<'a>,
-    /// Certificates between that of the server and its root.
+    /// The intermediate certificates between the server's certificate and its root.
     pub intermediates: &'a [CertificateDer<'a>],
-    /// Name by which the client has called the server.
+    /// The server name that the client connected to.
     pub name: &'a ServerName<'a>,
-    /// Stapled response about revocation (RFC 6066 section 8); empty if there is none.
+    /// Stapled OCSP response (RFC 6066 section 8). Empty if the server sent none.
     pub ocsp_response: &'a [u8],
     /// Time of the handshake.
     pub now: UnixTime,
 }
 
-/// Verifier of servers or of clients, whose certificates `C` accepts or refuses with the error of the handshake.
+/// A rustls verifier for servers or clients. The callback `C` either accepts the peer's certificate or returns the
+/// error that aborts the handshake.
 pub struct PeerVerifier<C> {
     accepts: C,
     algorithms: WebPkiSupportedAlgorithms,
@@ -42,7 +42,7 @@ impl<C> PeerVerifier<C>
 where
     C: Fn(&PresentedServer<'_>) -> Result<(), Error> + Send + Sync,
 {
-    /// Creates a verifier of servers, for clients.
+    /// Creates a verifier with which a client checks server certificates.
     pub fn of_servers(provider: &CryptoProvider, accepts: C) -> Self {
         Self::new(provider, accepts)
     }
@@ -52,13 +52,13 @@ impl<C> PeerVerifier<C>
 where
     C: Fn(&CertificateDer<'_>) -> Result<(), Error> + Send + Sync,
 {
-    /// Creates a verifier of clients, for servers. Each client must present a certificate, unless it is
-    /// [optional](Self::optional).
+    /// Creates a verifier with which a server checks client certificates. Every client must present a certificate,
+    /// unless the verifier is made [optional](Self::optional).
     pub fn of_clients(provider: &CryptoProvider, accepts: C) -> Self {
         Self::new(provider, accepts)
     }
 
-    /// Also serves clients without a certificate.
+    /// Also accepts clients that present no certificate.
     #[must_use]
     pub fn optional(self) -> Self {
         Self {
@@ -78,7 +78,7 @@ impl<C> PeerVerifier<C> {
         }
     }
 
-    /// Refuses handshakes of TLS 1.2, also if the configuration allows them by mistake.
+    /// Rejects TLS 1.2 handshakes, even if the TLS configuration allows them by mistake.
     #[must_use]
     pub fn tls13_only(self) -> Self {
         Self {
@@ -168,7 +168,7 @@ where
         !self.is_optional
     }
 
-    /// No names of issuers are sent, so clients present the certificate that they have.
+    /// Sends no issuer hints, so that clients present whichever certificate they have.
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }
@@ -221,7 +221,7 @@ mod tests {
 
     use super::*;
 
-    /// A key and the certificate that its owner presents.
+    /// A test peer's private key and the certificate that it presents.
     struct Party {
         key: SigningKey,
         certificate: Certificate,
@@ -246,7 +246,7 @@ mod tests {
         }
     }
 
-    /// Accepts this certificate only.
+    /// Returns a callback that accepts only the `expected` certificate.
     fn pinned(expected: &Certificate) -> impl Fn(&CertificateDer<'_>) -> Result<(), Error> + Send + Sync + 'static {
         let expected = expected.der().to_vec();
         move |certificate| match **certificate == *expected {
@@ -255,7 +255,7 @@ mod tests {
         }
     }
 
-    /// Accepts servers with this certificate only.
+    /// Returns a verifier that accepts only servers with the `expected` certificate.
     fn of_server(expected: &Certificate) -> impl ServerCertVerifier + 'static {
         let accepts = pinned(expected);
         PeerVerifier::of_servers(&aws_lc_rs::default_provider(), move |server: &PresentedServer<'_>| {
@@ -263,14 +263,15 @@ mod tests {
         })
     }
 
-    /// Accepts clients with this certificate only.
+    /// Returns a verifier that accepts only clients with the `expected` certificate.
     fn of_client(
         expected: &Certificate,
     ) -> PeerVerifier<impl Fn(&CertificateDer<'_>) -> Result<(), Error> + Send + Sync + 'static> {
         PeerVerifier::of_clients(&aws_lc_rs::default_provider(), pinned(expected))
     }
 
-    /// Makes a handshake in memory, and returns the first error. Each party comes with the verifier of the other side.
+    /// Performs an in-memory handshake and returns the first error. `client` and `server` each pair an identity with
+    /// the verifier that the other side uses to check it.
     fn handshake(
         version: &'static SupportedProtocolVersion,
         client: (Option<&Party>, impl ClientCertVerifier + 'static),
@@ -311,7 +312,7 @@ mod tests {
         let client = Party::new("CN=client");
         let server = Party::new("CN=server");
         let other = Party::new("CN=other");
-        // Presents a certificate without having its key.
+        // An impostor presents the owner's certificate without holding its private key.
         let impostor_of = |owner: &Party| Party {
             key: SigningKey::generate(Curve::P384).unwrap(),
             certificate: owner.certificate.clone(),

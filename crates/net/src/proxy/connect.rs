@@ -1,4 +1,5 @@
-//! Connections through a proxy (`CONNECT`, RFC 9110 section 9.3.6), and the tunnels that HTTP clients use.
+//! Connects to servers through a proxy (`CONNECT`, RFC 9110 section 9.3.6), and provides the resulting tunnels to HTTP
+//! clients.
 
 mod tunnel;
 
@@ -19,19 +20,20 @@ use tokio_rustls::TlsConnector;
 use crate::proxy::{Proxy, authority};
 pub(crate) use tunnel::Tunnel;
 
-/// Time limit from name resolution to the answer of the proxy, which connects to the server before it answers.
+/// Timeout from name resolution until the proxy responds. This includes the time that the proxy takes to connect to the
+/// server.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// Longest head of the answer, in bytes.
+/// Maximum size of the proxy's status line and response headers, in bytes.
 const MAX_HEAD_BYTES: usize = 8 << 10;
 
-/// Most characters of the answer that an error repeats.
+/// Maximum number of characters from the proxy's response that are quoted in an error.
 const MAX_SHOWN_CHARS: usize = 60;
 
-/// Returns the TLS settings of clients that trust the root certificates of the operating system.
+/// Returns a TLS client configuration that trusts the operating system's root certificates.
 ///
 /// # Errors
-/// The system has none that can be used.
+/// Fails if the system has no usable root certificates.
 pub fn tls_for_public_servers() -> Result<ClientConfig, rustls::Error> {
     let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()?
@@ -39,13 +41,13 @@ pub fn tls_for_public_servers() -> Result<ClientConfig, rustls::Error> {
     Ok(builder.with_no_client_auth())
 }
 
-/// A connection through a proxy.
+/// A connection through a proxy, over plain TCP or TLS.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 impl Proxy {
-    /// Connects to a server through the proxy. Errors name the proxy, and what to change.
+    /// Connects to a server through the proxy. Error messages identify the proxy and say what to change.
     pub(crate) async fn connect(&self, host: &str, port: u16) -> Result<Box<dyn Stream>, String> {
         let connected = timeout(CONNECT_TIMEOUT, self.open(&authority(host, port))).await;
         connected.unwrap_or_else(|_| {
@@ -96,7 +98,8 @@ impl Proxy {
             .map_err(|why| failed(why.to_string()))
     }
 
-    /// Reads the head of the answer, byte by byte: what follows belongs to the tunnel. Returns status code and reason.
+    /// Reads the proxy's response head and returns the status code and reason phrase. Reads one byte at a time, because
+    /// everything after the head belongs to the tunnel.
     async fn read_status(&self, stream: &mut Box<dyn Stream>) -> Result<String, String> {
         let mut head = Vec::new();
         while !head.ends_with(b"\r\n\r\n") && !head.ends_with(b"\n\n") {
@@ -138,7 +141,8 @@ mod tests {
 
     use crate::proxy::connect::*;
 
-    /// Connects to `a.example:443` through a proxy that answers so. Returns the request and the first bytes of the tunnel.
+    /// Connects to `a.example:443` through a mock proxy that responds with `answer`. Returns the request that the proxy
+    /// received and the first bytes read from the tunnel.
     async fn ask(answer: Vec<u8>, credentials: Option<&str>) -> (String, Result<String, String>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
@@ -146,7 +150,7 @@ mod tests {
             let (mut client, _) = listener.accept().await.unwrap();
             let mut request = vec![0; 1024];
             let length = client.read(&mut request).await.unwrap();
-            // The client may have given up before the end.
+            // The client may disconnect before the whole response is written.
             let _ = client.write_all(&answer).await;
             String::from_utf8_lossy(&request[..length]).into_owned()
         });

@@ -1,8 +1,9 @@
-//! The choice of a proxy by the rules of curl.
+//! Selects a proxy from environment variables, following curl's rules.
 //!
-//! `https_proxy` or `HTTPS_PROXY` is for https URLs, `http_proxy` for http URLs (in lower case only, since a web server sets
-//! `HTTP_PROXY` from a header of the request), and `all_proxy` or `ALL_PROXY` for both. The name in lower case wins, and an
-//! empty value counts as none. `no_proxy` or `NO_PROXY` lists the exceptions.
+//! `https_proxy` or `HTTPS_PROXY` applies to https URLs, `http_proxy` to http URLs, and `all_proxy` or `ALL_PROXY` to
+//! both. Upper-case `HTTP_PROXY` is ignored, because web servers set it from a request header. The lower-case name
+//! takes precedence, and an empty value counts as unset. `no_proxy` or `NO_PROXY` lists the hosts to connect to
+//! directly.
 
 use std::{
     net::IpAddr,
@@ -15,16 +16,16 @@ use percent_encoding::percent_decode_str;
 
 use crate::proxy::{Proxy, ProxyError};
 
-/// Port of an `http://` proxy that is named without one, as in curl.
+/// Default port for an `http://` proxy, as in curl.
 const DEFAULT_PORT: u16 = 1080;
 const FORM: &str = "is not a valid proxy URL. Use http://HOST:PORT or https://HOST:PORT, with NAME:PASSWORD@ before \
      the host if the proxy requires authentication";
 
-/// Whether this process connects to its own machine without a proxy, whatever the variables say.
+/// Whether this process bypasses the proxy for loopback addresses, regardless of the environment variables.
 static IS_DIRECT_HERE: AtomicBool = AtomicBool::new(false);
 
-/// Has this process use no proxy for loopback addresses from now on. For programs whose services are beside them, such as the
-/// sidecar of a clean room.
+/// Makes this process bypass the proxy for loopback addresses from now on. Intended for programs that use services on
+/// the same machine, such as a clean room's sidecar.
 pub fn direct_on_this_machine() {
     IS_DIRECT_HERE.store(true, Relaxed);
 }
@@ -55,14 +56,14 @@ impl Target {
         })
     }
 
-    /// Returns whether the host is this machine.
+    /// Returns whether the host is `localhost`, a subdomain of it, or a loopback IP address.
     fn is_loopback(&self) -> bool {
         let name = self.host.trim_end_matches('.').to_ascii_lowercase();
         let address = self.host.parse::<IpAddr>();
         name == "localhost" || name.ends_with(".localhost") || address.is_ok_and(|address| address.is_loopback())
     }
 
-    /// Returns whether only machines on the same link have the address, for example a metadata service of the host.
+    /// Returns whether the host is a link-local IP address, such as the address of the host's metadata service.
     fn is_link_local(&self) -> bool {
         match self.host.parse() {
             Ok(IpAddr::V4(address)) => address.is_link_local(),
@@ -72,7 +73,7 @@ impl Target {
     }
 }
 
-/// Returns the proxy for a target; `None` for a direct connection.
+/// Returns the proxy to use for `target`, or `None` to connect directly.
 pub(crate) fn proxy_for(target: &Target, is_direct_here: bool) -> Result<Option<Proxy>, ProxyError> {
     let is_direct_here = is_direct_here || IS_DIRECT_HERE.load(Relaxed);
     if target.is_link_local() || (is_direct_here && target.is_loopback()) {
@@ -81,7 +82,7 @@ pub(crate) fn proxy_for(target: &Target, is_direct_here: bool) -> Result<Option<
     choose(target, |name| std::env::var(name).ok())
 }
 
-/// As [`proxy_for`], with the variables that `read` returns.
+/// Selects the proxy for `target` from the environment variables, which are looked up with `read`.
 fn choose(target: &Target, read: impl Fn(&str) -> Option<String>) -> Result<Option<Proxy>, ProxyError> {
     let first = |names: &[&'static str]| {
         let given = |name: &&'static str| Some((*name, read(name)?)).filter(|(_, value)| !value.trim().is_empty());
@@ -102,8 +103,8 @@ fn choose(target: &Target, read: impl Fn(&str) -> Option<String>) -> Result<Opti
     parse(variable, value.trim()).map(Some)
 }
 
-/// Returns whether a list of exceptions names the target: by its domain or one above it, its address or network, with or
-/// without a port, or by `*`.
+/// Returns whether `target` matches a `no_proxy` list. An entry can be `*`, or the target's domain, a parent domain,
+/// its IP address or its network, each with an optional port.
 fn is_exempt(target: &Target, exceptions: &str) -> bool {
     let address = target.host.parse::<IpAddr>().ok();
     let host = target.host.trim_end_matches('.').to_ascii_lowercase();
@@ -124,7 +125,7 @@ fn is_exempt(target: &Target, exceptions: &str) -> bool {
             let with_port = entry
                 .rsplit_once(':')
                 .and_then(|(name, port)| Some((name, port.parse::<u16>().ok()?)));
-            // The colons of a bare IPv6 address separate no port.
+            // The colons in an IPv6 address without brackets are not port separators.
             let with_port = with_port.filter(|(name, _)| !name.contains(':') || name.ends_with(']'));
             entry == "*" || names(entry) || with_port.is_some_and(|(name, port)| port == target.port && names(name))
         })
@@ -144,7 +145,7 @@ fn parse(variable: &'static str, value: &str) -> Result<Proxy, ProxyError> {
         }
         _ => return Err(refuse(FORM)),
     };
-    // A password may contain every character but the last @.
+    // Split at the last `@`, since the password may contain any character.
     let (credentials, rest) = rest
         .rsplit_once('@')
         .map_or((None, rest), |(before, rest)| (Some(before), rest));

@@ -15,8 +15,8 @@ use tokio::{
 
 use crate::proxy::{Proxy, settings::Target};
 
-/// Carries the bytes of all tunnels, also for callers that use a runtime for one request only. `None` if the system gave no
-/// thread.
+/// Runtime that drives all tunnels, so that they also work for callers whose own runtime lasts for only one request.
+/// `None` if its thread could not be spawned.
 static RUNTIME: LazyLock<Option<Runtime>> = LazyLock::new(|| {
     Builder::new_multi_thread()
         .worker_threads(1)
@@ -26,17 +26,17 @@ static RUNTIME: LazyLock<Option<Runtime>> = LazyLock::new(|| {
         .ok()
 });
 
-/// A tunnel to a server. Each connection to its socket is one through the proxy.
+/// A local socket that forwards each incoming connection through the proxy to a fixed server.
 #[derive(Debug)]
 pub(crate) struct Tunnel {
-    /// Name of the socket in Linux's abstract namespace, which no file stands for.
+    /// Name of the socket in Linux's abstract namespace. The socket has no file system entry.
     socket: String,
     accepting: AbortHandle,
     problem: Arc<Mutex<Option<String>>>,
 }
 
 impl Tunnel {
-    /// Opens the socket. Nothing is sent before a connection is made to it.
+    /// Binds the local socket. The proxy is not contacted until a client connects to the socket.
     pub(crate) fn open(proxy: Proxy, target: Target) -> io::Result<Self> {
         let runtime = RUNTIME
             .as_ref()
@@ -59,19 +59,19 @@ impl Tunnel {
         })
     }
 
-    /// Returns the path of the socket for the HTTP client.
+    /// Returns the socket path to configure in the HTTP client.
     pub(crate) fn socket(&self) -> &str {
         &self.socket
     }
 
-    /// Returns why the last connection through the proxy failed, once.
+    /// Returns and clears the error from the last failed connection through the proxy.
     pub(crate) fn problem(&self) -> Option<String> {
         self.problem.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 }
 
 impl Drop for Tunnel {
-    /// Ends the socket. Open connections go on until the client or the server closes them.
+    /// Stops accepting connections. Open connections continue until the client or the server closes them.
     fn drop(&mut self) {
         self.accepting.abort();
     }
@@ -79,7 +79,7 @@ impl Drop for Tunnel {
 
 async fn accept(listener: UnixListener, way: Arc<(Proxy, Target)>, problem: Arc<Mutex<Option<String>>>) {
     while let Ok((client, _)) = listener.accept().await {
-        // Other programs must not use the password for the proxy.
+        // Accept connections from this process only, so that other programs cannot use the proxy credentials.
         let peer = client.peer_cred().ok().and_then(|peer| peer.pid());
         if peer.and_then(|pid| u32::try_from(pid).ok()) == Some(std::process::id()) {
             tokio::spawn(carry(client, way.clone(), problem.clone()));
@@ -92,10 +92,10 @@ async fn carry(mut client: UnixStream, way: Arc<(Proxy, Target)>, problem: Arc<M
     match proxy.connect(&target.host, target.port).await {
         Ok(mut server) => {
             *problem.lock().unwrap_or_else(PoisonError::into_inner) = None;
-            // An end of either side reaches the other one, which judges it.
+            // Ignore errors. When one side closes, the other side sees the close and decides whether it is a failure.
             let _ = copy_bidirectional(&mut client, &mut server).await;
         }
-        // Recorded before the client sees the end of its connection.
+        // Record the error before the client sees its connection close.
         Err(why) => *problem.lock().unwrap_or_else(PoisonError::into_inner) = Some(why),
     }
 }
