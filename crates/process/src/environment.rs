@@ -1,19 +1,19 @@
-//! The environment of this process, as far as it is not in the options: variables and the command line.
+//! Access to this process's environment variables and raw command line.
 
 use std::{env, ffi::OsString};
 
-/// Returns a variable of the environment. One that is empty counts as unset.
+/// Returns an environment variable's value, treating an empty value as unset.
 pub fn variable(name: &str) -> Option<OsString> {
     env::var_os(name).filter(|value| !value.is_empty())
 }
 
-/// Returns the name of a variable that supplies the default for an option, unless the variable is empty and so
+/// Returns `name` for use as an option's default source, or `None` if that environment variable is set but empty, which
 /// counts as unset.
 pub fn unless_empty(name: &'static str) -> Option<&'static str> {
     env::var_os(name).is_none_or(|value| !value.is_empty()).then_some(name)
 }
 
-/// Returns the command line without the name of the program.
+/// Returns the command-line arguments without the program name.
 pub fn arguments() -> Vec<String> {
     let arguments = env::args_os().skip(1);
     arguments

@@ -21,7 +21,7 @@ pub enum Exit {
     Interrupted = 130,
 }
 
-/// All exit codes with their meanings. 2 also comes from the argument parser.
+/// All exit codes and their meanings. The argument parser also exits with code 2.
 pub const MEANINGS: [(u8, &str); 14] = [
     (0, "success; all checks passed"),
     (Exit::Failed as u8, "general error; see the message"),
@@ -70,7 +70,7 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// The end of the long help: `before`, then the exit codes.
+/// Returns the final section of the long help: `before`, followed by the list of exit codes.
 pub fn help(before: &str) -> String {
     let mut text = format!("{before}\nExit codes:\n");
     for (code, meaning) in MEANINGS {
@@ -80,7 +80,7 @@ pub fn help(before: &str) -> String {
     text
 }
 
-/// Breaks the meaning of an exit code that is too long for one line of the help, and indents the rest.
+/// Wraps an exit code's description that is too long for one line of help, and indents the continuation.
 fn wrapped(meaning: &str) -> String {
     const WIDTH: usize = 92;
     let space = meaning.get(..=WIDTH).and_then(|first| first.rfind(' '));

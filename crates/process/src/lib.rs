@@ -41,14 +41,14 @@ pub fn main(run: fn() -> ExitCode) -> ExitCode {
     exit
 }
 
-/// Ends the process after a panic of its main thread, once the log has it.
+/// Flushes the log after a panic on the main thread, then resumes unwinding.
 fn end_of_panic(panic: Box<dyn Any + Send>) -> ExitCode {
     logging::flush();
     resume_unwind(panic)
 }
 
-/// Disables core dumps and attaching by other processes of the same user: every command has keys of the service or of a
-/// member in memory. Root can still read the memory of a machine without hardware protection.
+/// Disables core dumps and prevents other processes of the same user from attaching, because every command holds
+/// service keys or member keys in memory. Root can still read the memory on a machine without a TEE.
 fn keep_memory_private() -> rustix::io::Result<()> {
     setrlimit(
         Resource::Core,

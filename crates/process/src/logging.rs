@@ -1,8 +1,8 @@
-//! The log of long-running commands, on standard error.
+//! Non-blocking logging to standard error for long-running commands.
 //!
-//! Nothing about the log may stop or delay a service: neither a reader that is gone or stands still, nor a full disk. Lines go
-//! into a bounded queue, which a thread of its own writes. Lines that find no room, or cannot be written, are dropped, and a
-//! later line says how many.
+//! Logging must never stop or delay a service, even if the log's reader has exited or stalled, or the disk is full.
+//! Lines go into a bounded queue, which a dedicated thread writes out. Lines that do not fit in the queue or cannot be
+//! written are dropped, and a later line reports how many.
 
 use std::{
     backtrace::{Backtrace, BacktraceStatus},
@@ -22,25 +22,26 @@ use tracing_subscriber::{EnvFilter, filter::LevelFilter};
 
 use crate::signals::ignore_hangup;
 
-/// Maximum size of the lines that wait, in bytes.
+/// Maximum total size of the queued lines, in bytes.
 const MAX_WAITING: usize = 1 << 20;
 
-/// Time that the end of the process waits for a slow reader.
+/// Maximum time to wait for a slow reader when the process exits.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Pause before a write to a terminal or pipe that takes nothing now is repeated.
+/// Delay before retrying a write to a terminal or pipe that would block.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 static QUEUE: Queue = Queue::new();
 
-/// Whether a thread writes the queue.
+/// Whether the writer thread is running.
 static IS_STARTED: AtomicBool = AtomicBool::new(false);
 
 static FORMAT: OnceLock<LogFormat> = OnceLock::new();
 
 const VARIABLE: &str = "CGS_LOG";
 
-/// openraft logs each message that a lost node does not answer; this program logs that the node is lost.
+/// The default log filter. openraft is silenced because it logs every message that an unreachable node fails to answer,
+/// and cgs already logs that the node is unreachable.
 const DEFAULT: &str = "info,openraft=off";
 
 /// The format of log entries.
@@ -52,7 +53,7 @@ pub enum LogFormat {
     Json,
 }
 
-/// Starts the thread that writes to standard error. [`line()`] does not wait for a reader from then on.
+/// Starts the thread that writes to standard error. From then on, [`line()`] never blocks on the reader.
 pub fn detach() {
     if IS_STARTED.swap(true, Relaxed) {
         return;
@@ -63,10 +64,10 @@ pub fn detach() {
     IS_STARTED.store(started.is_ok(), Relaxed);
 }
 
-/// Logs to standard error from now on: lines that the filter selects, and each panic.
+/// Starts logging to standard error. Logs the events that `filter` selects, and every panic.
 pub fn start(format: LogFormat, filter: EnvFilter) {
     detach();
-    // A process starts its log once.
+    // Logging is initialised only once per process.
     let _ = FORMAT.set(format);
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
@@ -78,7 +79,7 @@ pub fn start(format: LogFormat, filter: EnvFilter) {
     std::panic::set_hook(Box::new(log_panic));
 }
 
-/// As [`start`], for a command that serves until it is stopped, also after log rotation.
+/// Like [`start`], but for a server command. Ignores SIGHUP so that log rotation does not stop the server.
 pub fn start_for_server(is_json: bool) -> io::Result<()> {
     ignore_hangup()?;
     let format = if is_json { LogFormat::Json } else { LogFormat::Text };
@@ -86,7 +87,7 @@ pub fn start_for_server(is_json: bool) -> io::Result<()> {
     Ok(())
 }
 
-/// Writes a line to standard error that is no log entry. Failures are ignored.
+/// Writes a plain line, not formatted as a log entry, to standard error. Failures are ignored.
 pub fn line(text: &str) {
     let text = format!("{text}\n");
     if IS_STARTED.load(Relaxed) {
@@ -96,14 +97,14 @@ pub fn line(text: &str) {
     }
 }
 
-/// Waits until all lines are written, or the reader has had its time. The process may end then.
+/// Waits until all queued lines are written or `FLUSH_TIMEOUT` elapses. Call this before the process exits.
 pub fn flush() {
     if IS_STARTED.load(Relaxed) {
         QUEUE.flush(FLUSH_TIMEOUT);
     }
 }
 
-/// Logs a panic, whatever `CGS_LOG` selects. The default hook would wait for the reader of the log.
+/// Logs a panic regardless of the `CGS_LOG` filter. The default panic hook would block on the log's reader.
 fn log_panic(panic: &PanicHookInfo<'_>) {
     let thread = thread::current();
     let backtrace = Backtrace::capture();
@@ -135,7 +136,7 @@ fn entry(level: &str, message: &str) -> String {
     }
 }
 
-/// Puts one log entry, which tracing-subscriber writes as a whole, into the queue.
+/// A writer that queues log entries. tracing-subscriber writes each entry in a single call.
 struct LogLine;
 
 impl Write for LogLine {
@@ -149,7 +150,8 @@ impl Write for LogLine {
     }
 }
 
-/// Standard error without the lock of the standard library, which the thread of the log could hold for ever.
+/// Writes to standard error without taking the standard library's lock, which the writer thread could otherwise hold
+/// indefinitely.
 struct StandardError;
 
 impl Write for StandardError {
@@ -162,7 +164,7 @@ impl Write for StandardError {
     }
 }
 
-/// Lines that wait to be written.
+/// A bounded queue of log lines waiting to be written.
 struct Queue {
     waiting: Mutex<Waiting>,
     changed: Condvar,
@@ -170,9 +172,9 @@ struct Queue {
 
 struct Waiting {
     text: Vec<u8>,
-    /// Lines after `text` that found no room.
+    /// Number of lines dropped after `text` because the queue was full.
     dropped: usize,
-    /// Whether the thread is writing lines that it has taken.
+    /// Whether the writer thread is still writing lines that it took from the queue.
     is_writing: bool,
 }
 
@@ -193,7 +195,8 @@ impl Queue {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds lines, or counts them if there is no room. Later ones are not added either, so that the gap is in one place.
+    /// Queues lines, or counts them as dropped if the queue is full. Once a line is dropped, later lines are dropped
+    /// too until the queue is drained, so that the gap is contiguous.
     fn add(&self, text: &[u8]) {
         let mut waiting = self.lock();
         if waiting.dropped > 0 || waiting.text.len() + text.len() > MAX_WAITING {
@@ -204,13 +207,14 @@ impl Queue {
         self.changed.notify_all();
     }
 
-    /// Adds lines that must not be lost to a flood of others. There are few of them.
+    /// Queues lines regardless of the size limit. Use this only for rare lines that must survive a flood of other
+    /// output.
     fn add_always(&self, text: &[u8]) {
         self.lock().text.extend_from_slice(text);
         self.changed.notify_all();
     }
 
-    /// Takes all lines, and the number of those that were dropped after them. Waits until there are any.
+    /// Blocks until the queue is non-empty, then returns all queued lines and the number of lines dropped after them.
     fn take(&self) -> (Vec<u8>, usize) {
         let mut waiting = self.lock();
         waiting.is_writing = false;
@@ -224,7 +228,7 @@ impl Queue {
         (std::mem::take(&mut waiting.text), std::mem::take(&mut waiting.dropped))
     }
 
-    /// Writes the lines of the queue for ever.
+    /// Writes queued lines to `out` in an endless loop.
     fn write_to(&self, out: impl Write) {
         let mut output = LogOutput {
             out,
@@ -239,7 +243,7 @@ impl Queue {
         }
     }
 
-    /// Waits until all lines are written, but not longer than `limit`.
+    /// Waits up to `limit` for all queued lines to be written.
     fn flush(&self, limit: Duration) {
         let is_busy = |waiting: &mut Waiting| waiting.is_writing || !waiting.text.is_empty() || waiting.dropped > 0;
         drop(self.changed.wait_timeout_while(self.lock(), limit, is_busy));
@@ -250,19 +254,19 @@ fn lines(text: &[u8]) -> usize {
     text.iter().filter(|byte| **byte == b'\n').count()
 }
 
-/// Writes lines, and counts those that cannot be written.
+/// A log destination that counts the lines it fails to write.
 struct LogOutput<W> {
     out: W,
-    /// Lines that are missing since the last written one.
+    /// Number of lines lost since the last line that was written.
     lost: usize,
-    /// Whether the last line was written in part.
+    /// Whether the last line was only partially written.
     is_torn: bool,
 }
 
 impl<W: Write> LogOutput<W> {
     fn write(&mut self, text: &[u8]) {
         self.report_lost();
-        // As long as nothing can be written, the gap grows.
+        // If earlier losses still could not be reported, count these lines as lost too.
         self.lost += if self.lost > 0 {
             lines(text)
         } else {
@@ -285,7 +289,7 @@ impl<W: Write> LogOutput<W> {
         }
     }
 
-    /// Writes text up to the first failure. Returns the number of lines that are not written.
+    /// Writes `text` until the first failure, and returns the number of lines that were not written.
     fn write_part(&mut self, text: &[u8]) -> usize {
         let mut rest = text;
         while !rest.is_empty() {
@@ -304,21 +308,23 @@ impl<W: Write> LogOutput<W> {
     }
 }
 
-// `CGS_LOG`: the filter of log lines. Directives that name a module by the path it had in an earlier release still apply.
+// The `CGS_LOG` filter. Directives that use a module's path from an older version still apply.
 
-/// Modules that wrote log lines in an earlier release, and where these come from now. The longest path that contains a target applies.
+/// Maps module paths that logged in older versions to their current paths. The longest path that contains a target
+/// applies.
 const MOVED: &str = include_str!("logging/moved.txt");
 
 fn moved() -> impl Iterator<Item = (&'static str, &'static str)> {
     MOVED.lines().filter_map(|line| line.split_once(' '))
 }
 
-/// The filter that `CGS_LOG` describes, for example `debug` or `node=debug,warn`; the default one if it is unset or invalid.
+/// Returns the filter specified by `CGS_LOG`, for example `debug` or `node=debug,warn`. Falls back to the default
+/// filter if the variable is unset or invalid.
 pub fn from_environment() -> EnvFilter {
     from_environment_or(DEFAULT)
 }
 
-/// As [`from_environment`], with another default.
+/// Like [`from_environment`], but falls back to the `default` filter.
 pub fn from_environment_or(default: &str) -> EnvFilter {
     let chosen = std::env::var(VARIABLE)
         .ok()
@@ -326,22 +332,22 @@ pub fn from_environment_or(default: &str) -> EnvFilter {
     chosen.unwrap_or_else(|| EnvFilter::new(default))
 }
 
-/// Whether `CGS_LOG` asks for details, as `debug` does.
+/// Whether `CGS_LOG` enables the debug level or higher verbosity.
 pub fn is_detailed() -> bool {
     from_environment()
         .max_level_hint()
         .is_some_and(|level| level >= LevelFilter::DEBUG)
 }
 
-/// Directives with the present paths of their targets. What cannot be parsed stays as it is.
+/// Rewrites filter directives to use the current module paths. Anything that cannot be parsed is left unchanged.
 fn translate(directives: &str) -> String {
     let mut inner = Vec::new();
     let mut translated = Vec::new();
     for directive in directives.split(',') {
         let (target, filter) = directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len()));
         let present = present(target);
-        // Modules that have left the target's module are still meant. The directives for them come first, since of two for
-        // the same module the last one applies.
+        // A directive still applies to modules that have moved out of its target. Their directives go first, because
+        // the last directive for a module takes precedence.
         let left = moved().filter(|(earlier, now)| contains(target, earlier) && !contains(&present, now));
         inner.extend(left.map(|(_, now)| format!("{now}{filter}")));
         translated.push(present + filter);
@@ -357,7 +363,7 @@ fn present(target: &str) -> String {
     moved.map_or_else(|| target.to_owned(), |(earlier, now)| target.replacen(earlier, now, 1))
 }
 
-/// Whether a module is another one or lies in it.
+/// Whether `other` is `module` or one of its descendants.
 fn contains(module: &str, other: &str) -> bool {
     other
         .strip_prefix(module)
@@ -370,7 +376,7 @@ mod tests {
 
     use super::*;
 
-    /// A file on a disk with room for so many bytes.
+    /// A mock file on a disk with `room` bytes of free space.
     #[derive(Default)]
     struct Disk {
         text: Vec<u8>,
@@ -394,7 +400,7 @@ mod tests {
         }
     }
 
-    /// A pipe that takes text when its reader asks for it.
+    /// A mock pipe whose writes block until the reader receives them.
     struct Pipe(mpsc::SyncSender<Vec<u8>>);
 
     impl Write for Pipe {
@@ -459,7 +465,7 @@ mod tests {
             missing > 0 && read.matches("x\n").count() + missing == added,
             "{missing} of {added}"
         );
-        // Nothing waits any more.
+        // The queue is empty, so this returns immediately.
         queue.flush(Duration::from_secs(60));
     }
 

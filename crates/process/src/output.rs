@@ -20,7 +20,7 @@ pub enum Format {
     Json,
 }
 
-/// Prints results to standard output, and remarks to standard error.
+/// Prints results to standard output and notes to standard error.
 #[derive(Debug, Clone, Copy)]
 pub struct Printer {
     format: Format,
@@ -32,12 +32,11 @@ impl Printer {
         Self { format }
     }
 
-    /// Whether the output is JSON.
     pub fn is_json(self) -> bool {
         self.format == Format::Json
     }
 
-    /// Prints a result: `value` as JSON, or `text`.
+    /// Prints a result: `value` in JSON mode, or the output of `text` otherwise.
     pub fn show<T: Serialize>(self, value: &T, text: impl FnOnce() -> String) -> io::Result<()> {
         match self.format {
             Format::Json => self.json(value),
@@ -45,7 +44,8 @@ impl Printer {
         }
     }
 
-    /// Prints one entry of a stream: as JSON in one line, or as text. An error ends the stream once the reader has left.
+    /// Prints one entry of a stream, as single-line JSON or as text. Fails if the reader has closed the pipe, which
+    /// stops the stream.
     pub fn entry<T: Serialize>(self, value: &T, text: impl FnOnce() -> String) -> io::Result<()> {
         match self.format {
             Format::Json => self.row(visible_in_json(&serde_json::to_string(value)?)),
@@ -53,13 +53,13 @@ impl Printer {
         }
     }
 
-    /// Prints a value as JSON in both formats.
+    /// Prints a value as JSON regardless of the output format.
     pub fn json<T: Serialize>(self, value: &T) -> io::Result<()> {
         self.line(visible_in_json(&serde_json::to_string_pretty(value)?))
     }
 
-    /// Prints a line unchanged in both formats. The command goes on if the reader has left: it may have more to do, and its exit
-    /// code may be a verdict.
+    /// Prints a line verbatim regardless of the output format. A closed pipe is ignored, because the command may have
+    /// more work to do and its exit code may convey a verdict.
     pub fn line(self, text: impl fmt::Display) -> io::Result<()> {
         match self.row(text) {
             Err(why) if why.kind() == io::ErrorKind::BrokenPipe => Ok(()),
@@ -67,17 +67,17 @@ impl Printer {
         }
     }
 
-    /// As [`Self::line`], for one of many lines: an error ends the command once the reader has left.
+    /// Like [`Self::line`], but fails on a closed pipe, so that a command printing many lines stops early.
     pub fn row(self, text: impl fmt::Display) -> io::Result<()> {
         writeln!(io::stdout().lock(), "{text}")
     }
 
-    /// Prints text without a line break.
+    /// Prints text without a trailing newline.
     pub fn part(self, text: impl fmt::Display) -> io::Result<()> {
         write!(io::stdout().lock(), "{text}")
     }
 
-    /// Prints a remark to standard error, so that results on standard output stay machine-readable.
+    /// Prints a note to standard error, so that results on standard output stay machine-readable.
     pub fn remark(self, text: impl fmt::Display) {
         logging::line(&visible(&text.to_string()));
     }

@@ -14,7 +14,7 @@ pub fn print_error(message: &str) {
     logging::line(&format!("cgs: {}", visible(&without_secrets(message))));
 }
 
-/// Adds the remedy for a full disk, whichever component reports it.
+/// Appends advice to any error message that reports a full disk, regardless of which component produced it.
 pub fn with_advice(text: String) -> String {
     if text.contains("No space left on device") || text.contains("Disk quota exceeded") {
         return text

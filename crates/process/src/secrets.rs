@@ -2,10 +2,10 @@
 
 use std::ffi::OsString;
 
-/// Options whose value may be typed by mistake, although they take none.
+/// Options after which a user might mistakenly type a secret, although they take no value.
 const BEFORE_SECRET: [&str; 4] = ["--passphrase", "--password", "--pin", "--secret"];
 
-/// Returns the words that stand where people expect to type a passphrase.
+/// Returns the arguments that may be secrets, because they follow an option such as `--passphrase`.
 pub(crate) fn typed_secrets(typed: &[OsString]) -> Vec<String> {
     let words: Vec<String> = typed.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     let after = words.iter().zip(words.iter().skip(1));
@@ -19,7 +19,8 @@ pub(crate) fn typed_secrets(typed: &[OsString]) -> Vec<String> {
     after.chain(joined).collect()
 }
 
-/// Beginnings of the parts of a URL or reference whose values are secrets. The `token` of a reference is a label.
+/// Prefixes of the parameters in a URL or key reference whose values are secret. In a PKCS#11 reference, the `token`
+/// attribute is only a label.
 const SECRET_PARTS: [&str; 16] = [
     "?pin-value=",
     "&pin-value=",
@@ -39,7 +40,7 @@ const SECRET_PARTS: [&str; 16] = [
     "&code=",
 ];
 
-/// Removes the credentials of URLs and the PINs of references from a text.
+/// Redacts URL credentials and key reference PINs from `text`.
 pub(crate) fn without_secrets(text: &str) -> String {
     let is_end = |c: char| c.is_whitespace() || "\"'`<>".contains(c);
     let mut shown = String::new();
@@ -48,7 +49,7 @@ pub(crate) fn without_secrets(text: &str) -> String {
         let (before, after) = rest.split_at(start + 3);
         shown.push_str(before);
         let end = after.find(|c: char| is_end(c) || c == '/').unwrap_or(after.len());
-        // The user and the password end at the last @ of the host's part.
+        // The user name and password extend to the last `@` in the URL's authority.
         let authority = after.get(..end).unwrap_or_default();
         rest = match authority.rfind('@') {
             Some(at) => {

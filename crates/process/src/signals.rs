@@ -10,7 +10,7 @@ use tokio::{
     sync::watch,
 };
 
-/// Keeps SIGHUP from ending this process: log rotation sends it to all services. The handler stays until the process ends.
+/// Ignores SIGHUP for the rest of the process's lifetime, because log rotation sends that signal to all services.
 pub fn ignore_hangup() -> io::Result<()> {
     signal(SignalKind::hangup()).map(drop)
 }
@@ -24,19 +24,19 @@ pub async fn stop_requested() -> io::Result<()> {
     }
 }
 
-/// Tells a server to stop.
+/// A signal that a server should shut down.
 #[derive(Debug, Clone)]
 pub struct Stop(watch::Receiver<bool>);
 
 impl Stop {
-    /// Waits until the server has to stop.
+    /// Waits until a shutdown is requested.
     pub async fn requested(mut self) {
-        // An error means that the sender is gone, and the process ends.
+        // An error means that the sender was dropped because the process is exiting.
         let _ = self.0.wait_for(|stopped| *stopped).await;
     }
 }
 
-/// Runs a server until a signal arrives, and then until it has sent all responses or a second signal arrives.
+/// Runs a server until a signal arrives, then lets it drain in-flight responses unless a second signal arrives.
 pub async fn serve_until_stopped<F, E>(serve: impl FnOnce(Stop) -> F) -> Result<(), E>
 where
     F: Future<Output = Result<(), E>>,
