@@ -4,10 +4,11 @@ use serde_json::Value;
 
 use crate::JsonFields;
 
-/// What a member states when it signs a state digest. The payload is a JSON object with the digest under [`Self::field`].
+/// The statement that a member makes by signing a state digest. The payload is a JSON object with the digest under
+/// [`Self::field`].
 ///
-/// The rollback statements have their own fields instead of a flag beside `stateDigest`, so that a node of an earlier version refuses
-/// them. It would ignore a flag, and count the signature as a confirmation.
+/// The rollback statements use their own fields rather than a flag next to `stateDigest`, so that a node running an
+/// older version rejects them. Such a node would ignore a flag and count the signature as a confirmation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AckStatement {
     /// The member acknowledges the state, as in CCF.
@@ -29,8 +30,9 @@ impl AckStatement {
         }
     }
 
-    /// Returns the statement in a payload. A payload with `stateDigest` is an ordinary acknowledgement whatever else it contains, as in
-    /// earlier versions, and so is a payload with none of the fields.
+    /// Returns the statement that a payload makes. For compatibility with previous versions, a payload with
+    /// `stateDigest` is an ordinary acknowledgement regardless of its other fields. So is a payload with none of the
+    /// statement fields.
     #[must_use]
     pub fn of(payload: &Value) -> Self {
         [Self::State, Self::RollbackAccepted, Self::ConsentsConfirmed]

@@ -1,57 +1,58 @@
-//! The actions of the shipped constitution, as far as programs need to know them.
+//! Metadata about the actions of the built-in constitution, for use by Rust code.
 //!
-//! Members may have voted another constitution. What it says is no instruction for this program: phrases and facts always
-//! come from the shipped one, and an action that it lacks is unknown.
+//! The members may have voted in a different constitution, but its descriptions are not trusted here. Phrases and
+//! metadata always come from the built-in constitution, and any action that it does not define is treated as unknown.
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// The plain fields of `constitution/actions.js`. A test writes this file from them.
+/// The data fields of the actions in `constitution/actions.js`, as JSON. A test generates the included file.
 const TEXT: &str = include_str!("actions.json");
 
 static ACTIONS: LazyLock<BTreeMap<String, ShippedAction>> =
     LazyLock::new(|| serde_json::from_str(TEXT).unwrap_or_default());
 
-/// Description of an action of the shipped constitution. `constitution/actions.js` explains the fields.
+/// Metadata about an action of the built-in constitution. The fields are explained in `constitution/actions.js`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ShippedAction {
-    /// The request of a proposal, as it follows "asks to".
+    /// Describes what the action does, worded to follow "asks to".
     pub phrase: Phrases,
-    /// The argument that names the contract to which it belongs, with dots between nested names.
+    /// Dotted path of the argument that holds the ID of the contract that the action applies to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub contract: Option<String>,
-    /// The part of this contract that it changes.
+    /// The part of the contract that the action changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub part: Option<String>,
-    /// Whether one vote against it ends the proposal.
+    /// Whether a single vote against the action rejects the proposal.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub veto: bool,
-    /// Whether one party decides on it alone.
+    /// Whether a single party can decide on the action alone.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub one_party: bool,
-    /// The value that it replaces as a whole.
+    /// The value that the action replaces in its entirety.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces: Option<String>,
-    /// A table that it writes and that no other decision depends on.
+    /// A table that the action writes to and that no other decision depends on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub own_table: Option<String>,
 }
 
-/// A phrase, or several, of which the first counts whose arguments are all given.
+/// The phrase templates that describe an action. If there are several, the first whose arguments are all present is
+/// used.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Phrases {
-    /// One for all arguments.
+    /// A single phrase that is used regardless of the arguments.
     One(String),
-    /// The last one needs the fewest arguments.
+    /// Alternative phrases, of which the last requires the fewest arguments.
     Several(Vec<String>),
 }
 
 impl Phrases {
-    /// Returns all phrases in their order.
+    /// Returns all phrases in order of preference.
     #[must_use]
     pub fn all(&self) -> &[String] {
         match self {
@@ -61,18 +62,16 @@ impl Phrases {
     }
 }
 
-/// An action of a proposal.
+/// An action in a proposal.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Action {
-    /// Name of an action that the constitution defines.
+    /// Name of the action, as defined by the constitution.
     pub name: String,
-    /// Arguments.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub args: Option<Value>,
 }
 
 impl Action {
-    /// Creates an action with its arguments.
     #[must_use]
     pub fn new(name: &str, args: Value) -> Self {
         Self {
@@ -83,26 +82,27 @@ impl Action {
 }
 
 impl ShippedAction {
-    /// Returns the contract to which an action with these arguments belongs, so that its parties decide.
+    /// Returns the ID of the contract that this action applies to, given its arguments. That contract's parties decide
+    /// on the action.
     #[must_use]
     pub fn contract_in<'a>(&self, arguments: &'a Value) -> Option<&'a str> {
         argument(arguments, self.contract.as_ref()?)?.as_str()
     }
 }
 
-/// Returns an argument by its name in a phrase, with dots between nested names.
+/// Looks up an action argument by dotted path, as used in phrase templates.
 #[must_use]
 pub fn argument<'a>(arguments: &'a Value, name: &str) -> Option<&'a Value> {
     name.split('.').try_fold(arguments, |value, field| value.get(field))
 }
 
-/// Returns an action of the shipped constitution.
+/// Looks up an action of the built-in constitution by name.
 #[must_use]
 pub fn shipped_action(name: &str) -> Option<&'static ShippedAction> {
     ACTIONS.get(name)
 }
 
-/// Returns all actions of the shipped constitution by name.
+/// Returns all actions of the built-in constitution, keyed by name.
 #[must_use]
 pub fn shipped_actions() -> &'static BTreeMap<String, ShippedAction> {
     &ACTIONS

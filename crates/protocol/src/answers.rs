@@ -1,8 +1,8 @@
-//! Parts of answers that the service writes and its clients read.
+//! Types shared between the service's HTTP responses and the clients that parse them.
 
 use serde::{Deserialize, Serialize};
 
-/// Why something is not possible: code and text of the error that a request would get.
+/// Explains why an operation is not possible, using the error code and message that the request would return.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Reason {
@@ -12,7 +12,7 @@ pub struct Reason {
     pub message: String,
 }
 
-/// A check that evidence did not pass.
+/// A verification check that attestation evidence failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 pub struct FailedCheck {
@@ -24,7 +24,7 @@ pub struct FailedCheck {
     pub found: String,
 }
 
-/// The issuer of a tenant.
+/// The token issuer for a tenant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]

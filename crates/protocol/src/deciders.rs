@@ -1,8 +1,9 @@
-//! Who must agree to a proposal under the shipped constitution, as `constitution/parties.js` says: the parties of the contracts that
-//! it is about, or the consortium, which is every active member with a vote.
+//! Determines which members must approve a proposal under the built-in constitution, mirroring
+//! `constitution/parties.js`. These are either the parties of the contracts that the proposal affects, or the
+//! consortium, meaning all voting members.
 //!
-//! The terms in force of some contracts decide, too. So a caller first reads those of [`Matter::contracts`], each in its own way, and
-//! then asks for the [`Deciders`].
+//! The result also depends on the current terms of some contracts. A caller therefore first loads the terms of
+//! [`Matter::contracts`] from its own data source, and then computes the [`Deciders`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,15 +14,14 @@ use crate::{
     terms::{Parties, key, parties_in},
 };
 
-/// Confirms which service is meant, and is no decision.
+/// Name of the action that only asserts the service identity. It does not affect who must approve a proposal.
 const NO_DECISION: &str = "assert_service_identity";
 
-/// An action of a proposal.
+/// A borrowed view of an action in a proposal.
 #[derive(Debug, Clone, Copy)]
 pub struct ActionView<'a> {
-    /// Its name.
     pub name: &'a str,
-    /// Its arguments; null if it has none.
+    /// The action's arguments, or JSON null if it has none.
     pub arguments: &'a Value,
 }
 
@@ -35,7 +35,7 @@ impl<'a> From<&'a Action> for ActionView<'a> {
 }
 
 impl<'a> ActionView<'a> {
-    /// Reads an action of a proposal as it is stored.
+    /// Creates a view of an action from its stored JSON form.
     #[must_use]
     pub fn of_json(action: &'a Value) -> Self {
         Self {
@@ -44,25 +44,25 @@ impl<'a> ActionView<'a> {
         }
     }
 
-    /// Returns an argument that is text.
+    /// Returns the named argument if it is a string.
     #[must_use]
     pub fn text(&self, argument: &str) -> Option<&'a str> {
         self.arguments.get(argument)?.as_str()
     }
 
-    /// Returns the contract to which it belongs, so that its parties decide.
+    /// Returns the ID of the contract that the action applies to. That contract's parties decide on the action.
     #[must_use]
     pub fn contract(&self) -> Option<&'a str> {
         shipped_action(self.name)?.contract_in(self.arguments)
     }
 
-    /// Returns the terms of the contract that it would accept; null if that has none.
+    /// For a `set_contract` action, returns the proposed contract's terms, or JSON null if it has none.
     fn new_terms(&self) -> Option<&'a Value> {
         let contract = self.arguments.get("contract").unwrap_or(&Value::Null);
         (self.name == "set_contract").then(|| contract.get("terms").unwrap_or(&Value::Null))
     }
 
-    /// Returns the members who would become parties in the place of others.
+    /// For an `extend_contract` action, returns the members that would replace existing parties.
     fn successors(&self) -> impl Iterator<Item = &'a str> {
         let parties = self.arguments.get("parties").filter(|_| self.name == "extend_contract");
         let parties = parties.and_then(Value::as_array).into_iter().flatten();
@@ -70,22 +70,23 @@ impl<'a> ActionView<'a> {
     }
 }
 
-/// Returns the actions of a proposal as it is stored. JSON of another form has none: the constitution refuses it.
+/// Returns the actions in a stored proposal. Malformed JSON yields no actions, and the constitution rejects such
+/// proposals.
 pub fn actions_in(proposal: &Value) -> impl Iterator<Item = ActionView<'_>> {
     let actions = proposal.get("actions").and_then(Value::as_array);
     actions.into_iter().flatten().map(ActionView::of_json)
 }
 
-/// What a proposal is about.
+/// The scope of a proposal: its actions and the contracts that they affect.
 #[derive(Debug)]
 pub struct Matter<'a> {
     actions: Vec<ActionView<'a>>,
-    /// Terms of the contracts that it would accept.
+    /// Terms of the new contracts that the proposal would accept, by contract ID.
     new: BTreeMap<&'a str, &'a Value>,
 }
 
 impl<'a> Matter<'a> {
-    /// Takes all actions of a proposal.
+    /// Determines a proposal's scope from all of its actions.
     #[must_use]
     pub fn new(actions: impl IntoIterator<Item: Into<ActionView<'a>>>) -> Self {
         let actions: Vec<ActionView<'a>> = actions
@@ -102,7 +103,7 @@ impl<'a> Matter<'a> {
         }
     }
 
-    /// Returns the accepted contracts whose parties in force have a say.
+    /// Returns the accepted contracts whose current parties take part in the decision.
     #[must_use]
     pub fn contracts(&self) -> BTreeSet<&'a str> {
         let changed = self.actions.iter().filter_map(ActionView::contract);
@@ -112,7 +113,8 @@ impl<'a> Matter<'a> {
             .collect()
     }
 
-    /// Returns who must agree. `in_force` has the parties of [`Self::contracts`]; one that is missing has none.
+    /// Returns the members that must approve the proposal. `in_force` maps each contract in [`Self::contracts`] to its
+    /// current parties. A missing entry is treated as a contract without parties.
     #[must_use]
     pub fn deciders(&self, in_force: &BTreeMap<String, Parties>) -> Deciders {
         let of_contract = |contract: &str| in_force.get(contract).cloned().flatten();
@@ -133,30 +135,31 @@ impl<'a> Matter<'a> {
                 }
             }
         }
-        // The parties of a replaced contract agree to its end, also where the consortium decides on the new one.
+        // The parties of a replaced contract must approve its termination, even if the consortium decides on the new
+        // contract.
         let replaced = self.new.values().filter_map(|terms| of_contract(replaced(terms)?));
         deciders.parties.extend(replaced.flatten());
         deciders
     }
 }
 
-/// Who must agree to a proposal.
+/// The members that must approve a proposal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Deciders {
-    /// Whether every active member with a vote must.
+    /// Whether all voting members must approve.
     pub consortium: bool,
-    /// Members who must in any case, since they are parties.
+    /// Members that must approve as contract parties, regardless of `consortium`.
     pub parties: BTreeSet<String>,
 }
 
 impl Deciders {
-    /// Returns whether a member with a vote must agree.
+    /// Returns whether the given voting member must approve.
     #[must_use]
     pub fn includes(&self, member: &str) -> bool {
         self.consortium || self.parties.contains(member)
     }
 
-    /// Returns all members who must agree. `consortium` are the active ones with a vote.
+    /// Returns all members that must approve, given the list of voting members in `consortium`.
     #[must_use]
     pub fn among<'m>(&self, consortium: impl IntoIterator<Item = &'m str>) -> BTreeSet<String> {
         let consortium = consortium.into_iter().filter(|_| self.consortium);
@@ -167,7 +170,8 @@ impl Deciders {
     }
 }
 
-/// A contract that replaces another one needs the parties of both. If either has none, that is the consortium.
+/// Returns the parties that must approve a new contract. If it replaces another contract, these are the parties of
+/// both. If either contract lists no parties, the consortium decides.
 fn parties_of_new(terms: &Value, of_contract: &dyn Fn(&str) -> Parties) -> Parties {
     let parties = parties_in(terms)?;
     match replaced(terms) {
@@ -186,7 +190,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns who must agree, "all" for the consortium. The contract `old` is one of ada and birch, `open` is one without parties.
+    /// Returns the members that must approve `actions`, with "all" for the consortium. The contract `old` has the
+    /// parties ada and birch, and the contract `open` has no parties.
     fn deciders(actions: Value) -> String {
         let actions = actions.as_array().unwrap();
         let matter = Matter::new(actions.iter().map(ActionView::of_json));

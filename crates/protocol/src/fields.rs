@@ -1,25 +1,25 @@
-//! Members of JSON objects, as records and requests have them.
+//! Helpers for accessing the JSON object fields of records and requests.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
-/// Reads members of a JSON object. One that is missing or has another type counts as absent.
+/// Typed access to the fields of a JSON object. A field of the wrong type is treated as absent.
 pub trait JsonFields {
-    /// Returns a member.
+    /// Returns the named field, whatever its type.
     fn field(&self, name: &str) -> Option<&Value>;
 
-    /// Returns a text.
+    /// Returns the named field if it is a string.
     fn text(&self, name: &str) -> Option<&str> {
         self.field(name)?.as_str()
     }
 
-    /// Returns a whole number.
+    /// Returns the named field if it is an unsigned integer.
     fn number(&self, name: &str) -> Option<u64> {
         self.field(name)?.as_u64()
     }
 
-    /// Returns the entries of a list; none if it is absent.
+    /// Returns the elements of the named array, or an empty slice if it is absent.
     fn list(&self, name: &str) -> &[Value] {
         let list = self.field(name).and_then(Value::as_array);
         list.map(Vec::as_slice).unwrap_or_default()
@@ -44,7 +44,7 @@ impl JsonFields for BTreeMap<String, Value> {
     }
 }
 
-/// Adds a member to a JSON object, if there is a value for it.
+/// Inserts a field into a JSON object if `value` is `Some`.
 pub fn add_some(to: &mut Map<String, Value>, name: &str, value: Option<impl Into<Value>>) {
     to.extend(value.map(|value| (name.to_owned(), value.into())));
 }

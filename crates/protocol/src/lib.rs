@@ -1,7 +1,7 @@
-//! The vocabulary that the service and its clients share.
+//! Types and rules shared by the service and its clients.
 //!
-//! A rule of the constitution that programs have to know stands here once, in Rust. The service, `client` and all that build on it
-//! ask here.
+//! Any constitution rule that Rust code needs is defined once, in this crate. The service, `client` and everything
+//! built on `client` use these definitions.
 
 mod acknowledgement;
 mod actions;

@@ -1,10 +1,10 @@
-//! What the data says that a consortium attaches to its members.
+//! Interprets the free-form data that a consortium attaches to its members.
 
 use serde_json::Value;
 
 use crate::JsonFields as _;
 
-/// Returns whether JavaScript treats a value as true.
+/// Returns whether a value is truthy in JavaScript.
 #[must_use]
 pub fn is_truthy(value: &Value) -> bool {
     match value {
@@ -16,14 +16,14 @@ pub fn is_truthy(value: &Value) -> bool {
     }
 }
 
-/// Returns the name in the data of a member or user: `identifier` or `name`.
+/// Returns the name in a member's or user's data: the `identifier` field, or otherwise `name`.
 #[must_use]
 pub fn given_name(data: &Value) -> Option<&str> {
     ["identifier", "name"].into_iter().find_map(|key| data.text(key))
 }
 
-/// Returns whether the vote of a member with this data counts: it has none of the roles that only serve the consortium. The shipped
-/// constitution counts the same votes (`constitution/roles.js`).
+/// Returns whether a member with this data has a vote, meaning that it has no operator role. The built-in constitution
+/// applies the same rule (`constitution/roles.js`).
 #[must_use]
 pub fn is_counted(data: &Value) -> bool {
     let is = |flag: &str| data.get(flag).is_some_and(is_truthy);

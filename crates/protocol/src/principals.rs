@@ -1,23 +1,24 @@
-//! Members and users, as records and requests name them.
+//! Identifies members and users in records and requests.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::JsonFields;
 
-/// Kind of an id. Ids are unique within a kind only (D15): a user may have the id of a member.
+/// Whether an ID refers to a member or a user. IDs are unique only within a kind (D15), so a user can have the same ID
+/// as a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "lowercase")]
 pub enum PrincipalKind {
     /// A member.
     Member,
-    /// A user with a certificate or a token.
+    /// A user, authenticated by a certificate or a token.
     User,
 }
 
 impl PrincipalKind {
-    /// Returns the name in records.
+    /// Returns the string that represents this kind in records.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -26,27 +27,27 @@ impl PrincipalKind {
         }
     }
 
-    /// Parses the name in a record.
+    /// Parses a kind from the string that represents it in records.
     #[must_use]
     pub fn of_json(name: &Value) -> Option<Self> {
         [Self::Member, Self::User].into_iter().find(|kind| *name == kind.name())
     }
 }
 
-/// A member or user who proposes, approves, receives or consents.
+/// A member or user that can propose, approve, receive results or give consent.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Principal {
     /// Id of the member or user.
     pub id: String,
-    /// Kind of the id.
+    /// Whether `id` refers to a member or a user.
     #[serde(rename = "idType")]
     pub kind: PrincipalKind,
 }
 
 impl Principal {
-    /// Returns the member with this id.
+    /// Creates the principal for a member ID.
     #[must_use]
     pub fn member(id: impl Into<String>) -> Self {
         Self {
@@ -55,7 +56,8 @@ impl Principal {
         }
     }
 
-    /// Reads a principal from the fields `id` and `kind` of a record; `None` if either is missing or invalid.
+    /// Reads a principal from the record fields whose names are given by `id` and `kind`. Returns `None` if either
+    /// field is missing or invalid.
     #[must_use]
     pub fn from_record(record: &Value, id: &str, kind: &str) -> Option<Self> {
         Some(Self {
@@ -64,21 +66,21 @@ impl Principal {
         })
     }
 
-    /// Returns whether this is the member with an id.
+    /// Returns whether this principal is the member with the given ID.
     #[must_use]
     pub fn is_member(&self, id: &str) -> bool {
         self.kind == PrincipalKind::Member && self.id == id
     }
 }
 
-/// A member or user who has to accept a document.
+/// A member or user that must approve a document.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Approver {
     /// Member or user id.
     #[serde(rename = "approverId")]
     pub id: String,
-    /// Kind of the id.
+    /// Whether `id` refers to a member or a user.
     #[serde(rename = "approverIdType")]
     pub kind: PrincipalKind,
 }

@@ -1,24 +1,27 @@
-//! Rehearsals of a recovery.
+//! Records of recovery drills.
 
 use serde::{Deserialize, Serialize};
 
-/// The last rehearsal of a member, in [`RECOVERY_REHEARSALS`](crate::tables::RECOVERY_REHEARSALS).
+/// A member's most recent recovery drill, as stored in [`RECOVERY_REHEARSALS`](crate::tables::RECOVERY_REHEARSALS).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Rehearsal {
-    /// The time in the signed request, in seconds since 1970.
+    /// Timestamp of the signed request, in seconds since the Unix epoch.
     pub at: i64,
-    /// SHA-256 of the key that has opened the share, as the service has it, in hexadecimal digits.
+    /// Hex-encoded SHA-256 hash of the key that decrypted the recovery share, computed over the key as the service
+    /// stores it.
     pub key: String,
-    /// The signed request, COSE_Sign1 in base64.
+    /// The signed request, as base64-encoded COSE_Sign1.
     pub request: String,
-    /// Whether the share was issued by an earlier release, so that the request has only renewed it.
+    /// Whether the recovery share had been issued by a previous software version, in which case the request only
+    /// renewed the share.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub only_renewed: bool,
 }
 
 impl Rehearsal {
-    /// Returns whether it shows that this key opens a recovery share. `key` is its SHA-256, in hexadecimal digits.
+    /// Returns whether this drill proves that a key can decrypt a recovery share. `key` is the key's hex-encoded
+    /// SHA-256 hash.
     #[must_use]
     pub fn proves(&self, key: &str) -> bool {
         !self.only_renewed && self.key == key

@@ -45,19 +45,21 @@ pub mod key {
     pub const EXACT_MOST: &str = "exactMost";
 }
 
-/// A part of a term that earlier constitutions do not know; later ones list it in their features.
+/// The feature name for a results term that older constitutions do not support. Newer constitutions list it in
+/// `features()`.
 pub const FIRST_REVIEWERS: &str = "results.firstReviewers";
 
-/// As [`FIRST_REVIEWERS`].
+/// The feature name for exact budget amounts, which older constitutions do not support. Newer constitutions list it in
+/// `features()`.
 pub const EXACT_BUDGETS: &str = "budgets.exactMost";
 
 /// JSON pointer from the terms to the list of first reviewers.
 pub const FIRST_REVIEWERS_POINTER: &str = "/results/firstReviewers";
 
-/// Names of the terms that this program enforces.
+/// The names of the terms that this version of cgs enforces.
 pub const ENFORCED: &[&str] = &ALL;
 
-/// Names of all terms, in the order of the fields.
+/// The names of all terms, in field order.
 const ALL: [&str; 7] = [
     key::PARTIES,
     key::SEALED,
@@ -77,13 +79,13 @@ pub const MAX_LIMITS: usize = 32;
 /// Maximum number of budgets in a contract.
 pub const MAX_BUDGETS: usize = 32;
 
-/// Longest name of a budget, in characters.
+/// Maximum length of a budget's name, in characters.
 pub const MAX_NAME_CHARS: usize = 100;
 
-/// Largest amount of a budget, in thousandths.
+/// Maximum size of a budget, in thousandths.
 pub const MAX_AMOUNT: u64 = 1_000_000_000_000;
 
-/// Largest number of releases in a limit, and of seconds in a window.
+/// Maximum number of key releases in a limit, and maximum length of a limit's window in seconds.
 pub const MAX_NUMBER: u64 = 1_000_000_000;
 
 const FORM: &[BorrowedFormatItem<'_>] = format_description!("[year]-[month]-[day]T[hour]:[minute]:[second]Z");
@@ -190,7 +192,7 @@ impl Budget {
         }
     }
 
-    /// Returns the whole amount.
+    /// Returns the budget's total size, using the exact value if there is one.
     #[must_use]
     pub fn total(&self) -> Amount {
         let exact = self.exact_most.as_ref().map(|exact| exact.amount);
@@ -312,7 +314,7 @@ impl LimitedKind {
         Self::deserialize(json!(name)).ok()
     }
 
-    /// Returns the name, which is that of the kind in release records.
+    /// Returns the name of this kind as it appears in key release records.
     #[must_use]
     pub fn name(&self) -> &str {
         match self {
@@ -385,13 +387,14 @@ impl Terms {
         features.into_iter().flatten()
     }
 
-    /// Returns whether there is a term of this name.
+    /// Returns whether `name` is the name of a supported term.
     #[must_use]
     pub fn is_known(name: &str) -> bool {
         ALL.contains(&name)
     }
 
-    /// Returns whether a member decides on the contract; `None` if all counted members do.
+    /// Returns whether `member` is a listed party, or `None` if the terms list no parties, so that every voting member
+    /// is one.
     #[must_use]
     pub fn has_party(&self, member: &str) -> Option<bool> {
         self.parties
@@ -399,7 +402,7 @@ impl Terms {
             .map(|parties| parties.iter().any(|party| party == member))
     }
 
-    /// Returns the budget of a name.
+    /// Looks up a budget by name.
     #[must_use]
     pub fn budget(&self, name: &str) -> Option<&Budget> {
         self.budgets.iter().find(|budget| budget.name == name)
@@ -407,7 +410,8 @@ impl Terms {
 }
 
 impl Limit {
-    /// Returns what distinguishes a limit from the others of its contract. `most` can be raised, and does not.
+    /// Returns the fields that distinguish this limit from the contract's other limits. `most` is excluded, because it
+    /// can be raised.
     #[must_use]
     pub fn identity(&self) -> (&LimitedKind, Option<&str>, Option<u64>) {
         (&self.kind, self.item.as_deref(), self.per_seconds)
@@ -468,10 +472,10 @@ fn optional<T: DeserializeOwned>(json: &Value, name: &str) -> serde_json::Result
     json.get(name).map_or(Ok(None), Option::deserialize)
 }
 
-/// Parties of a contract. `None` if it names none, so that the consortium decides.
+/// The parties of a contract. `None` if the contract lists no parties, in which case the consortium decides.
 pub type Parties = Option<Vec<String>>;
 
-/// Returns the parties in the terms of a contract.
+/// Returns the parties listed in a contract's terms.
 #[must_use]
 pub fn parties_in(terms: &Value) -> Parties {
     let parties = terms.get(key::PARTIES)?.as_array()?;

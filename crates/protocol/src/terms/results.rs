@@ -1,19 +1,19 @@
-//! Terms about the results of clean rooms: who reviews them, and who receives them.
+//! Contract terms that specify who reviews and who receives clean room results.
 
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use crate::{JsonFields as _, Principal, PrincipalKind, add_some, terms::key};
 
-/// Most reviewers, and most recipients.
+/// Maximum number of reviewers, and separately of recipients.
 pub const MAX_READERS: usize = 64;
 
-/// Approval of results, as the terms of a contract demand it.
+/// The contract terms that govern the approval of results.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ResultTerms {
-    /// Ids of the members who review results; each is a party.
+    /// IDs of the members that review results. Each must be a party.
     #[cfg_attr(feature = "schema", schemars(length(min = 1, max = MAX_READERS)))]
     pub reviewers: Vec<String>,
     /// Number of approvals that a result needs.
@@ -22,8 +22,8 @@ pub struct ResultTerms {
     /// Members and users who can open approved results.
     #[cfg_attr(feature = "schema", schemars(length(min = 1, max = MAX_READERS)))]
     pub recipients: Vec<Principal>,
-    /// Ids of the reviewers who may look at results before others have approved them, although they receive them. Terms under
-    /// which nobody could look first are refused.
+    /// IDs of the reviewers that can view a result before others have approved it, even though they are also
+    /// recipients. Terms under which no reviewer could go first are rejected.
     #[serde(default)]
     #[cfg_attr(feature = "schema", schemars(length(min = 1, max = MAX_READERS)))]
     pub first_reviewers: Option<Vec<String>>,
@@ -64,28 +64,29 @@ impl ResultTerms {
         json.into()
     }
 
-    /// Returns the number of approvals that a result needs, to compare it with that of the given ones.
+    /// Returns the required number of approvals as a `usize`, for comparison with an approval count.
     #[must_use]
     pub fn needed(&self) -> usize {
         usize::try_from(self.needs).unwrap_or(usize::MAX)
     }
 
-    /// Returns whether a principal reviews results.
     #[must_use]
     pub fn is_reviewer(&self, principal: &Principal) -> bool {
         principal.kind == PrincipalKind::Member && self.reviewers.contains(&principal.id)
     }
 
-    /// Returns whether a reviewer may look at results before others have approved them: one that receives nothing, or that the
-    /// terms name. Any other could keep the file without approving it.
+    /// Returns whether a reviewer can view a result before others have approved it. This applies to reviewers that are
+    /// not recipients, and to those listed in `first_reviewers`. Any other reviewer could keep the file without
+    /// approving it.
     #[must_use]
     pub fn looks_early(&self, principal: &Principal) -> bool {
         let is_first = self.first_reviewers.iter().flatten().any(|id| *id == principal.id);
         self.is_reviewer(principal) && (is_first || !self.recipients.contains(principal))
     }
 
-    /// Returns whether results can be approved at all. A reviewer that also receives them looks at one only when no approval but
-    /// its own is missing, so the approvals before come from those who look early.
+    /// Returns whether a result can ever collect enough approvals. A reviewer that is also a recipient can view a
+    /// result only when its own approval is the last one missing, so all other approvals must come from reviewers with
+    /// early access.
     #[must_use]
     pub fn is_reviewable(&self) -> bool {
         let reviewers = self.reviewers.iter().map(Principal::member);

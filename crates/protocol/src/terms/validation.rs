@@ -14,10 +14,10 @@ use super::{
 use crate::{MAX_READERS, ResultTerms};
 
 impl Terms {
-    /// Parses terms. `null` counts as absent, also for single terms.
+    /// Parses and validates terms. A term that is `null` counts as absent.
     ///
     /// # Errors
-    /// 400 `InvalidTerms` that names the term.
+    /// 400 `InvalidTerms`, identifying the term.
     pub fn parse(terms: &Value) -> Result<Self, InvalidTerms> {
         let Some(fields) = terms.as_object() else {
             return Err(invalid("terms must be an object."));
@@ -41,10 +41,11 @@ impl Terms {
         Ok(parsed)
     }
 
-    /// Refuses terms under which no result could ever be approved. Contracts accepted by earlier versions may have them.
+    /// Rejects terms under which no result could ever be approved. Contracts accepted by older versions of cgs may
+    /// still have such terms.
     ///
     /// # Errors
-    /// 400 `InvalidTerms` with the ways out.
+    /// 400 `InvalidTerms`, suggesting how to fix the terms.
     pub fn check_reviewable(&self) -> Result<(), InvalidTerms> {
         if self.results.as_ref().is_none_or(ResultTerms::is_reviewable) {
             return Ok(());
@@ -187,7 +188,7 @@ fn field<T: DeserializeOwned>(fields: &Map<String, Value>, name: &str) -> Result
         .map_err(|why| invalid(format!("terms.{name}: {why}.")))
 }
 
-/// Parses each entry of a list by itself, so that errors name it.
+/// Parses each entry of a list separately, so that errors can identify the entry.
 fn list<T: DeserializeOwned>(fields: &Map<String, Value>, name: &str) -> Result<Vec<T>, InvalidTerms> {
     let entries: Vec<Value> = field(fields, name)?.unwrap_or_default();
     let parse = |(at, entry)| {
@@ -196,8 +197,8 @@ fn list<T: DeserializeOwned>(fields: &Map<String, Value>, name: &str) -> Result<
     entries.iter().enumerate().map(parse).collect()
 }
 
-/// Returns whether a character cannot be seen. Two names that look the same would be two budgets. The constitution has the same
-/// list.
+/// Returns whether a character is invisible. Such characters are banned from budget names, because two names that look
+/// identical would be separate budgets. The constitution uses the same list.
 fn is_hidden(c: char) -> bool {
     matches!(c, '\u{ad}' | '\u{feff}' | '\u{0}'..='\u{1f}' | '\u{7f}'..='\u{a0}' | '\u{200b}'..='\u{200f}'
         | '\u{2028}'..='\u{202f}' | '\u{2060}'..='\u{206f}')
