@@ -1,4 +1,4 @@
-//! A clean room: its key with evidence, and the connection to the service that gives it secrets.
+//! The clean room client, which combines an attested key with a connection to the service that releases secrets to it.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,12 +11,13 @@ use crate::{
     question_cache::KeptQuestions,
 };
 
-/// Delay between the first two attempts to prepare. It doubles up to the maximum.
+/// Initial delay between attempts to prepare the clean room. The delay doubles up to `MAX_BACKOFF`.
 const MIN_BACKOFF: Duration = Duration::from_millis(250);
 
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
-/// A clean room: a key with its attestation evidence, and the connection to the service. Clones share both.
+/// A clean room's client for the service. It holds a key with its attestation evidence, and the service connection.
+/// Clones share both.
 #[derive(Clone)]
 pub struct CleanRoom {
     pub(crate) link: Arc<Link>,
@@ -27,7 +28,7 @@ pub struct CleanRoom {
 }
 
 impl CleanRoom {
-    /// Creates a clean room without a contract.
+    /// Creates a clean room client that is not yet bound to a contract.
     #[must_use]
     pub fn new(link: Link, credentials: Credentials) -> Self {
         Self {
@@ -39,18 +40,18 @@ impl CleanRoom {
         }
     }
 
-    /// Returns the same clean room for a contract.
+    /// Returns a clone of this client bound to the contract `id`.
     ///
     /// # Errors
-    /// [`SidecarError::Input`] for an invalid contract id.
+    /// Returns [`SidecarError::Input`] if the contract ID is invalid.
     pub fn of_contract(&self, id: &str) -> Result<Self> {
         self.at(&format!("app/contracts/{}", path::segment("contract ID", id)?))
     }
 
-    /// Returns the same clean room for the contract at a path, for example `app/contracts/trial`.
+    /// Returns a clone of this client bound to the contract at an API path, such as `app/contracts/trial`.
     ///
     /// # Errors
-    /// [`SidecarError::Input`] for an invalid path.
+    /// Returns [`SidecarError::Input`] if the path is invalid.
     pub fn at(&self, prefix: &str) -> Result<Self> {
         Ok(Self {
             prefix: Some(path::prefix(prefix)?.into()),
@@ -64,10 +65,11 @@ impl CleanRoom {
         &self.link
     }
 
-    /// Obtains the evidence, connects, and checks the pin, so that the first request does not wait for them.
+    /// Obtains the attestation evidence, connects to the service and checks the pinned receipt, so that the first
+    /// request is not delayed by these steps.
     ///
     /// # Errors
-    /// Any error that the first request would have.
+    /// Returns any error that the first request would have returned.
     pub async fn prepare(&self) -> Result<()> {
         self.credentials.proof().await?;
         self.link
@@ -76,8 +78,8 @@ impl CleanRoom {
         Ok(())
     }
 
-    /// Retries [`Self::prepare`] until it succeeds. Also returns after an error that a retry does not solve; requests
-    /// then report this error.
+    /// Retries [`Self::prepare`] until it succeeds or fails permanently. After a permanent failure, later requests
+    /// report the error.
     pub async fn until_answering(&self) {
         let mut pause = MIN_BACKOFF;
         while let Err(why) = self.prepare().await {
@@ -91,22 +93,23 @@ impl CleanRoom {
         }
     }
 
-    /// Checks the pin and moves it to the latest transaction. Give the result to the next clean room of the contract,
-    /// which then detects an older state of the service (D31).
+    /// Checks the pinned receipt and advances it to the latest transaction.
+    ///
+    /// Pass the result to the contract's next clean room, so that it can detect a rollback of the service (D31).
     ///
     /// # Errors
-    /// [`client::ClientError::Forked`] if the service does not continue the pin.
+    /// Returns [`client::ClientError::Forked`] if the service's history does not contain the pinned receipt.
     pub async fn pin(&self) -> Result<Option<Pin>> {
         self.link.renew_pin().await
     }
 
-    /// Returns the pin of the last check without a request.
+    /// Returns the pinned receipt from the last check, without contacting the service.
     #[must_use]
     pub fn last_pin(&self) -> Option<Pin> {
         self.link.last_pin()
     }
 
-    /// Returns the id of the contract.
+    /// Returns the contract ID, decoded from the API path prefix.
     pub(crate) fn contract_id(&self) -> Result<String> {
         let path = self.path("")?;
         let id = path.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
@@ -115,7 +118,7 @@ impl CleanRoom {
         Ok(id.into_owned())
     }
 
-    /// Returns the path of a resource of the contract.
+    /// Returns the API path of the resource `rest` within this client's contract.
     pub(crate) fn path(&self, rest: &str) -> Result<String> {
         let prefix = self.prefix.as_deref().ok_or_else(|| {
             let message = "The request does not specify a contract. Set ccrgovApiPathPrefix (--api-path-prefix) to \

@@ -2,11 +2,11 @@
 
 use client::TxId;
 
-/// A response of the service, and the committed transaction that recorded it.
+/// A response from the service, with the committed transaction that recorded it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Committed<T> {
     /// The requested value.
     pub value: T,
-    /// Transaction id; for a read, the last transaction that was read.
+    /// The transaction ID. For a read, this is the last transaction that the read observed.
     pub transaction: Option<TxId>,
 }

@@ -1,4 +1,4 @@
-//! Authentication of a clean room: its key, its evidence, and request bodies that contain them.
+//! Clean room authentication: the clean room's key, its attestation evidence, and the request bodies that carry them.
 
 mod renewal;
 
@@ -17,42 +17,43 @@ use serde_json::{Map, Value, json};
 use crate::{Result, Secret, SidecarError};
 use renewal::CachedEvidence;
 
-/// Members of a JSON request body.
+/// The fields of a JSON request body.
 pub(crate) type BodyFields = Map<String, Value>;
 
-/// A key, and the evidence or token that authenticates the clean room.
+/// A clean room's key, and the attestation evidence or token that authenticates it.
 pub struct Credentials {
     key: Key,
     authentication: Authentication,
-    /// Files with what the maker of the software has signed.
+    /// Paths of the statements that the software's publisher has signed.
     software_statements: Vec<PathBuf>,
 }
 
-/// How requests are authenticated.
+/// The way in which a clean room authenticates its requests.
 enum Authentication {
-    /// Attestation evidence of the machine.
+    /// With the machine's attestation evidence.
     Evidence(CachedEvidence),
-    /// Token of a local identity provider.
+    /// With a token from a local identity provider.
     Token(LocalIdp),
 }
 
 impl Credentials {
-    /// Reads evidence and its private key from a file. Any owner of the file can use it, so it proves nothing about
-    /// the machine.
+    /// Loads pre-recorded evidence and its private key from a file. Anyone who has the file can use it, so it proves
+    /// nothing about the machine.
     ///
     /// # Errors
-    /// [`crate::SidecarError::Evidence`] for a missing or malformed file, [`crate::SidecarError::Key`] if its key is
-    /// not RSA.
+    /// Returns [`crate::SidecarError::Evidence`] if the file is missing or malformed, or [`crate::SidecarError::Key`]
+    /// if its key is not an RSA key.
     pub fn canned(file: &Path) -> Result<Self> {
         let canned = Canned::read(file)?;
         let key = Key::new(canned.public_key_pem().to_owned(), canned.private_key_pem().clone())?;
         Ok(Self::showing(key, canned))
     }
 
-    /// Generates a key. `source` provides evidence that binds it; it is not used before the first request.
+    /// Generates a new key, for which `source` will supply attestation evidence. `source` is not used until the first
+    /// request.
     ///
     /// # Errors
-    /// [`crate::SidecarError::Key`] if no key can be generated.
+    /// Returns [`crate::SidecarError::Key`] if key generation fails.
     pub fn fresh(source: impl Source + 'static) -> Result<Self> {
         Ok(Self::showing(Key::generate()?, source))
     }
@@ -65,8 +66,10 @@ impl Credentials {
         }
     }
 
-    /// Brings what the maker of the software of this clean room has signed beside the evidence: at most four files, each a COSE_Sign1
-    /// message with receipts of ledgers. They are read for each request, so a file can be replaced by one with a new receipt.
+    /// Sends signed statements from the software's publisher along with the evidence.
+    ///
+    /// There can be at most four files, each a COSE_Sign1 message with ledger receipts. The files are read for every
+    /// request, so a file can be replaced when it gains a new receipt.
     #[must_use]
     pub fn with_software_statements(self, files: Vec<PathBuf>) -> Self {
         Self {
@@ -75,7 +78,7 @@ impl Credentials {
         }
     }
 
-    /// Returns the body member with these statements, if there are any.
+    /// Reads the software statements and returns them as a request body field, if there are any.
     fn signed_software(&self) -> Result<Option<(String, Value)>> {
         let read = |file: &PathBuf| {
             let failed = |source| EvidenceError::File {
@@ -88,11 +91,11 @@ impl Credentials {
         Ok((!statements.is_empty()).then(|| ("softwareStatements".to_owned(), statements.into())))
     }
 
-    /// Generates a key, and authenticates with tokens instead of evidence. This is sufficient for events if the policy
-    /// accepts tokens.
+    /// Generates a new key and authenticates with tokens instead of attestation evidence. This is sufficient for
+    /// recording events, if the policy accepts tokens.
     ///
     /// # Errors
-    /// [`crate::SidecarError::Key`] if no key can be generated.
+    /// Returns [`crate::SidecarError::Key`] if key generation fails.
     pub fn with_tokens(issuer: LocalIdp) -> Result<Self> {
         Ok(Self {
             key: Key::generate()?,
@@ -109,7 +112,7 @@ impl Credentials {
         }
     }
 
-    /// Returns the body members with the evidence: `platform` and `attestation`, and statements about the software.
+    /// Returns the request body fields that carry the evidence: `platform`, `attestation` and any software statements.
     pub(crate) async fn proof(&self) -> Result<BodyFields> {
         let Authentication::Evidence(evidence) = &self.authentication else {
             return Ok(BodyFields::new());
@@ -119,7 +122,8 @@ impl Credentials {
         Ok(members)
     }
 
-    /// Returns newer evidence after the service has rejected the last one; `None` if there is none.
+    /// Returns renewed evidence after the service has rejected the current evidence, or `None` if no newer evidence is
+    /// available.
     pub(crate) async fn replacement_proof(&self) -> Option<BodyFields> {
         let Authentication::Evidence(evidence) = &self.authentication else {
             return None;
@@ -127,7 +131,7 @@ impl Credentials {
         evidence.after_rejection(self.key.public_pem()).await
     }
 
-    /// Returns evidence that binds a nonce of the service (D28).
+    /// Returns evidence that binds a nonce from the service (D28).
     pub(crate) async fn fresh_proof(&self, nonce: &[u8; 32]) -> Result<BodyFields> {
         let Authentication::Evidence(evidence) = &self.authentication else {
             return Ok(BodyFields::new());
@@ -135,7 +139,7 @@ impl Credentials {
         evidence.fresh(self.key.public_pem(), nonce).await
     }
 
-    /// Returns the evidence and the public key to which the response is encrypted.
+    /// Returns a request body with the evidence and the public key to which the response will be encrypted.
     pub(crate) async fn body_with_key(&self) -> Result<BodyFields> {
         let mut body = self.proof().await?;
         body.insert(
@@ -145,7 +149,8 @@ impl Credentials {
         Ok(body)
     }
 
-    /// Returns the evidence, the public key, and signed `data`. `now` is in milliseconds since 1970.
+    /// Returns a request body with the evidence, the public key and the signed `data`. `now` is in milliseconds since
+    /// the Unix epoch.
     pub(crate) async fn signed_body(&self, data: &Value, now: u128) -> Result<BodyFields> {
         let mut body = self.body_with_key().await?;
         let data = data.to_string();
@@ -160,15 +165,15 @@ impl Credentials {
         Ok(body)
     }
 
-    /// Decrypts a response: `{value}` with the wrapped value in base64.
+    /// Decrypts a response of the form `{value}`, where `value` is the base64-encoded wrapped secret.
     pub(crate) fn unwrap(&self, answer: &Value) -> Result<Secret> {
         self.key.unwrap(answer)
     }
 }
 
-/// RSA key of a clean room, for signatures and for decrypting responses.
+/// A clean room's RSA key, used to sign requests and decrypt responses.
 pub(crate) struct Key {
-    /// Public key as the evidence binds it, byte for byte.
+    /// The PEM public key, byte for byte as the evidence binds it.
     public_pem: String,
     private_pem: Zeroizing<String>,
     signing: RsaKey,
@@ -221,7 +226,7 @@ impl fmt::Debug for Key {
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A local identity provider. It answers a POST request without a body with `{accessToken}`.
+/// A client for a local identity provider, which responds to an empty POST request with `{accessToken}`.
 #[derive(Debug)]
 pub struct LocalIdp {
     http: Http,
@@ -235,10 +240,10 @@ struct KeyAnswer<'a> {
 }
 
 impl LocalIdp {
-    /// Uses the provider at an address.
+    /// Creates a client for the identity provider at `url`.
     ///
     /// # Errors
-    /// [`SidecarError::Evidence`] if no HTTP client can be created.
+    /// Returns [`SidecarError::Evidence`] if the HTTP client cannot be created.
     pub fn at(url: &str) -> Result<Self> {
         Ok(Self {
             http: Http::beside(TIMEOUT)?,
@@ -249,7 +254,7 @@ impl LocalIdp {
     /// Requests a token. Tokens are not cached, because only the provider knows their lifetime.
     ///
     /// # Errors
-    /// [`SidecarError::Token`] if the provider returns none.
+    /// Returns [`SidecarError::Token`] if the provider does not return a token.
     pub async fn token(&self) -> Result<Secret> {
         let failed = |why: String| SidecarError::Token {
             url: self.url.clone(),
@@ -261,7 +266,7 @@ impl LocalIdp {
             .await
             .map(Zeroizing::new)
             .map_err(|why| failed(why.to_string()))?;
-        // The parser's error could quote the token.
+        // Discard the parser's error, which could quote the token.
         let answer: KeyAnswer<'_> = serde_json::from_slice(&answer)
             .map_err(|_| failed("the response is not a JSON object with an accessToken field".into()))?;
         let is_token = |c: u8| c.is_ascii_alphanumeric() || b"-._~+/=".contains(&c);

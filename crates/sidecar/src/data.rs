@@ -1,4 +1,4 @@
-//! Data that their owner has encrypted with a key of her own (`cgs data`), and stored anywhere.
+//! Decrypts data that its owner has encrypted with their own key (`cgs data`) and stored in any location.
 
 mod file;
 mod granted;
@@ -25,21 +25,22 @@ pub(crate) use file::{DataPlaces, EncryptedFile, FoundFiles};
 pub(crate) use open_files::KeptFiles;
 use remote::Unreachable;
 
-/// Size of the pieces in which data are read, in bytes.
+/// Size in bytes of the chunks in which data is read.
 const PIECE: usize = 256 << 10;
 
-/// Code of an error that the routes answer with 404.
+/// The error code that the HTTP routes report with status 404.
 pub(crate) const NOT_FOUND: &str = "DataNotFound";
 
-/// Parses the key of encrypted data from the secret in which its owner has stored it: the key file as it is, or in base64.
+/// Parses the data keys from the secret in which the owner stored them, either as a key file or as its base64 encoding.
 ///
 /// # Errors
-/// [`SidecarError::Input`] if it is something else, or a key for one version of the data, which [`CleanRoom::open_data`] checks.
+/// Returns [`SidecarError::Input`] if the secret is not a data key, or if it is restricted to one version of the data.
+/// Use [`CleanRoom::open_data`] for such a key, since it enforces the restriction.
 pub fn data_keys(secret: &str) -> Result<Vec<Identity>> {
     parsed(secret, read_key_file)
 }
 
-/// Parses the same, with the files that the owner has granted.
+/// Parses a secret into its data keys and the files to which the owner has granted access.
 fn grant(secret: &str) -> Result<DataGrant> {
     parsed(secret, DataGrant::read)
 }
@@ -60,54 +61,60 @@ fn parsed<T>(secret: &str, parse: impl Fn(&str) -> crypto::Result<T>) -> Result<
 }
 
 impl CleanRoom {
-    /// Opens encrypted data with the key that a member has granted under a name. The key stays in memory.
+    /// Opens an encrypted file with the key that the member `owner` has granted under `name`. The key never leaves
+    /// memory.
     ///
     /// # Errors
-    /// As [`Self::secret_of`]; [`SidecarError::Input`] with the code `DataInvalid` for a file that the key does not open,
-    /// `DataDamaged`, or `DataExchanged` for another version than the owner has granted.
+    /// Returns the errors of [`Self::secret_of`], or [`SidecarError::Input`] with one of these codes:
+    ///
+    /// - `DataInvalid` if the key does not decrypt the file.
+    /// - `DataDamaged` if the file is corrupt or truncated.
+    /// - `DataExchanged` if the file is not the version that the owner granted.
     pub async fn open_data(&self, owner: &str, name: &str, file: &Path) -> Result<OpenData> {
         let key = self.secret_of(owner, name).await?;
         open_granted(key.value.as_text()?, file).await
     }
 
-    /// Opens encrypted data with the key in a secret, given by its id.
+    /// Opens an encrypted file with the key stored in the secret whose ID is `secret`.
     ///
     /// # Errors
-    /// As [`Self::open_data`].
+    /// See [`Self::open_data`].
     pub async fn open_data_with(&self, secret: &str, file: &Path) -> Result<OpenData> {
         let key = self.secret(secret).await?;
         open_granted(key.value.as_text()?, file).await
     }
 }
 
-/// Opens a file with a key that its owner has granted: the text of the secret. `/dev/stdin` is read as it comes.
+/// Opens an encrypted file with a granted key, given as the secret's value. If `file` is `/dev/stdin`, it is read as a
+/// stream.
 ///
 /// # Errors
-/// [`SidecarError::Input`] as [`CleanRoom::open_data`].
+/// Returns [`SidecarError::Input`] as described for [`CleanRoom::open_data`].
 pub async fn open_granted(secret: &str, file: &Path) -> Result<OpenData> {
     open(secret, EncryptedFile::Local(file.to_owned()).into()).await
 }
 
-/// Opens the one of several files that a granted key opens, on another thread, since they may be at a slow place.
+/// Opens whichever of the candidate files the granted key decrypts. Runs on a blocking thread, since the storage may be
+/// slow.
 pub(crate) async fn open(secret: &str, found: FoundFiles) -> Result<OpenData> {
     let grant = grant(secret)?;
     let opened = spawn_blocking(move || OpenData::one_of(&grant, found)).await;
     opened.unwrap_or_else(|why| Err(SidecarError::answer(why)))
 }
 
-/// Data that are decrypted while they are read, in the memory of one piece.
+/// A reader that decrypts data as a stream, holding only one chunk in memory.
 ///
-/// Only the end of the data shows that they are complete: after an error, discard what was read before.
+/// The data is known to be complete only when its end is reached. After an error, discard everything read so far.
 #[derive(Debug)]
 pub struct OpenData {
-    /// Name of the file, for errors.
+    /// The file's name, for error messages.
     name: String,
     content: Decryptor<Box<dyn ReadSeek>>,
     length: Option<u64>,
     opened: Option<OpenedFile>,
 }
 
-/// A file that was opened, from which any part can be read without another release of its key.
+/// An opened encrypted file, which supports random access without another key release.
 #[derive(Debug, Clone)]
 pub(crate) struct OpenedFile {
     file: EncryptedFile,
@@ -116,7 +123,7 @@ pub(crate) struct OpenedFile {
 }
 
 impl OpenData {
-    /// Opens the only file that belongs to the grant.
+    /// Opens the one candidate file that matches the grant.
     fn one_of(grant: &DataGrant, found: FoundFiles) -> Result<Self> {
         let names: Vec<String> = found.files.iter().map(ToString::to_string).collect();
         let mut opened = Vec::new();
@@ -150,7 +157,7 @@ impl OpenData {
         let content = Decryptor::new(&grant.keys, input).map_err(|why| fault(why.into()))?;
         granted::check(&grant.files, content.label(), &file)?;
         let opened = length.filter(|_| file.can_seek()).map(|length| {
-            // A length that no complete file has.
+            // `parts` fails if no complete encrypted file could have this length, so report truncation.
             let parts = content.parts(length).ok_or(AgeError::Truncated);
             parts.map(|parts| OpenedFile {
                 file: file.clone(),
@@ -160,7 +167,7 @@ impl OpenData {
         });
         let opened = opened.transpose().map_err(|why| fault(why.into()))?;
         if let Some(opened) = &opened {
-            // A file that was cut is noticed at its end, before a program gets its beginning.
+            // Check the end of the file now, so that truncation is detected before the workload receives any data.
             opened.read_from(opened.length(), None)?;
         }
         Ok(Self {
@@ -171,23 +178,23 @@ impl OpenData {
         })
     }
 
-    /// Returns the length of the data in bytes, if that of the file is known.
+    /// Returns the length of the decrypted data in bytes, if the length of the encrypted file is known.
     #[must_use]
     pub fn length(&self) -> Option<u64> {
         self.length
     }
 
-    /// Returns the name of the file, for errors.
+    /// Returns the file's name, for error messages.
     pub(crate) fn name(&self) -> &str {
         &self.name
     }
 
-    /// Returns the file, if it can be read from any byte on.
+    /// Returns a handle for random access, if the file is seekable.
     pub(crate) fn opened(&self) -> Option<&OpenedFile> {
         self.opened.as_ref()
     }
 
-    /// Returns the next piece of at most some bytes; empty at the end.
+    /// Reads the next chunk, up to `most` bytes. Returns an empty chunk at the end of the data.
     pub(crate) fn piece(&mut self, most: u64) -> io::Result<Vec<u8>> {
         let most = most.min(PIECE as u64);
         let mut piece = Vec::with_capacity(usize::try_from(most).unwrap_or(PIECE));
@@ -203,22 +210,23 @@ impl io::Read for OpenData {
 }
 
 impl OpenedFile {
-    /// Returns the length of the data, in bytes.
+    /// Returns the length of the decrypted data in bytes.
     pub(crate) fn length(&self) -> u64 {
         self.parts.content_length()
     }
 
-    /// Returns a text that tells this version of the data from all others.
+    /// Returns a tag that uniquely identifies this version of the data.
     pub(crate) fn tag(&self) -> String {
         hex::encode(self.parts.id())
     }
 
-    /// Reads the data from a byte on, up to another one if it is known. A fault there is noticed at once.
+    /// Returns a reader for the data from `offset` up to `end`, if given. Corruption at `offset` is reported
+    /// immediately.
     pub(crate) fn read_from(&self, offset: u64, end: Option<u64>) -> Result<OpenData> {
         let name = self.file.to_string();
         let fault = |why: io::Error| fault(&name, &why);
         let length = self.file.length().map_err(fault)?;
-        // The pieces of a version are checked as a whole.
+        // For a version-restricted grant, whole chunks must be verified, so do not limit the fetched range.
         let is_versioned = matches!(self.files, GrantedFiles::Only(_));
         let end = end.filter(|_| !is_versioned).map(|end| self.parts.end_in_file(end));
         let input = self.file.open(end).map_err(fault)?;
@@ -233,7 +241,7 @@ impl OpenedFile {
     }
 }
 
-/// Has each piece of a file checked, if the grant is for one version.
+/// Wraps `input` so that every chunk is verified, if the grant is restricted to one version of the file.
 fn versioned(input: Box<dyn ReadSeek>, length: Option<u64>, files: &GrantedFiles) -> io::Result<Box<dyn ReadSeek>> {
     let GrantedFiles::Only(version) = files else {
         return Ok(input);
@@ -243,7 +251,7 @@ fn versioned(input: Box<dyn ReadSeek>, length: Option<u64>, files: &GrantedFiles
     Ok(Box::new(VersionedFile::new(input, length, version.clone())?))
 }
 
-/// Explains why a file cannot be read, with a code for programs.
+/// Converts an I/O error from reading `file` into a sidecar error with a machine-readable code.
 pub(crate) fn fault(file: &str, why: &io::Error) -> SidecarError {
     let cause = why.get_ref();
     if let Some(why) = cause.and_then(|cause| cause.downcast_ref::<ExchangedData>()) {

@@ -1,4 +1,4 @@
-//! Discovery of the service certificate from a node that attests its software.
+//! Discovers the service certificate from a node, authenticating it by the node's attestation evidence.
 
 use std::time::Duration;
 
@@ -13,30 +13,31 @@ use serde_json::{Value, json};
 use crate::{Result, SidecarError};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Host data of container policies that allow any container. Nodes without evidence are accepted only if one of them
-/// is expected.
+/// Host data of allow-all container policies. A node without evidence is accepted only if one of these is the expected
+/// host data.
 const ALLOW_ALL: [&str; 2] = [
     "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20",
     "7ec5120f0f497e22b18e59ed702ed82e2732562245c9a944f54cd41db4f491af",
 ];
 
-/// Endpoint that returns the service certificate, and the expected evidence of the node.
+/// Settings for discovering the service certificate: the endpoint that returns it, and what the node's evidence must
+/// show.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Discovery {
-    /// Address. The part after `?` is not sent.
+    /// URL of the discovery endpoint. Any query string is removed before the request is sent.
     pub url: String,
-    /// Expected host data of the node's container, 64 hexadecimal digits. It identifies the software of the node.
+    /// The expected host data of the node's container, as 64 hex digits. It identifies the node's software.
     pub host_data: String,
-    /// Expected digests of constitution and application; `None` accepts any.
+    /// The expected constitution and application digests, or `None` to accept any.
     pub digests: Option<Digests>,
 }
 
-/// Digests of a service, each as `sha256:` and hexadecimal digits.
+/// The digests that identify a service's code, each written as `sha256:` followed by hex digits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Digests {
-    /// Constitution.
+    /// Digest of the constitution.
     pub constitution: String,
-    /// Application.
+    /// Digest of the application.
     pub application: String,
 }
 
@@ -69,19 +70,19 @@ impl Discovery {
         })
     }
 
-    /// Requests and verifies the service certificate.
+    /// Fetches the service certificate and verifies the node's evidence for it.
     ///
     /// # Errors
-    /// [`SidecarError::Discovery`] if the evidence is refused, and connection errors.
+    /// Returns [`SidecarError::Discovery`] if the evidence is rejected, or a connection error.
     pub async fn certificate(&self) -> Result<Certificate> {
         self.certificate_among(std::slice::from_ref(&self.host_data)).await
     }
 
-    /// As [`Self::certificate`], for a node with any of several host data, instead of [`Self::host_data`]. Each stands for
-    /// a release of the same software, for example.
+    /// Like [`Self::certificate`], but accepts any of the given host data values instead of [`Self::host_data`]. This
+    /// can be used to allow several versions of the node software.
     ///
     /// # Errors
-    /// As [`Self::certificate`].
+    /// See [`Self::certificate`].
     pub async fn certificate_among(&self, host_data: &[String]) -> Result<Certificate> {
         let url = self.url.split('?').next().unwrap_or_default();
         let failed = |why: String| SidecarError::Discovery {
@@ -127,19 +128,19 @@ impl Discovery {
     }
 }
 
-/// Checks that the report is from the expected software and binds the payload.
+/// Checks that the attestation report comes from the expected software and binds `payload`.
 fn check_report(report: Value, payload: &[u8], host_data: &[String]) -> Result<(), String> {
     let document = Document::of_platform(Platform::SnpCaci, report).map_err(|why| why.to_string())?;
     let proven = Verifier::new(1)
         .verify(&document, &mut Trail::new())
         .map_err(|why| why.to_string())?;
     check_claims(&proven.claims, host_data)?;
-    // The report data are SHA-256 of the payload, as they are for keys.
+    // The report data holds the payload's SHA-256 digest, in the same way as for a bound key.
     proven.bound.check_key(payload).map_err(|why| why.to_string())
 }
 
-/// Checks the claims. Host data is only meaningful in a utility VM with a known endorsement; on any other machine the host
-/// chooses it freely.
+/// Checks the node's claims. Host data is meaningful only in a utility VM with a known endorsement, because on any
+/// other machine the host can choose it freely.
 fn check_claims(claims: &Claims, host_data: &[String]) -> Result<(), String> {
     let wanted = json!({
         "x-ms-sevsnpvm-hostdata": host_data,
@@ -184,7 +185,8 @@ mod tests {
         }
     }
 
-    /// Genuine evidence, which binds a public key and not a certificate: so it gets no further than to the payload.
+    /// Returns genuine evidence and the payload that it binds. The payload is a public key rather than a certificate,
+    /// so discovery verifies the report but then fails to parse the payload.
     fn genuine() -> (Value, String) {
         let data = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/attestation/caci/encryption");
         let canned: Value = serde_json::from_slice(&std::fs::read(data.join("attestation.json")).unwrap()).unwrap();

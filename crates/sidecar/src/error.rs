@@ -2,20 +2,21 @@ use client::ClientError;
 use crypto::CryptoError;
 use evidence::EvidenceError;
 
-/// OData code of a restarted service that its members have to confirm.
+/// The service's OData error code while it waits for members to confirm a restart.
 const RESUMING: &str = "ServiceResuming";
-/// OData code of the service for evidence that does not verify or meets no policy.
+/// The service's OData error code for evidence that fails verification or satisfies no policy.
 const EVIDENCE_REFUSED: &str = "VerifySnpAttestationFailed";
 
-/// The result of every call.
+/// The result type of all sidecar operations.
 pub type Result<T, E = SidecarError> = std::result::Result<T, E>;
 
-/// Why a call failed. The texts name the value at fault and the next step; none contains a secret.
+/// An error from a sidecar operation. Messages identify the offending value and the next step, and never contain a
+/// secret.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SidecarError {
-    /// The request to the service failed. The text tells apart refused evidence, a service that does not continue the pin,
-    /// and a service that cannot be reached.
+    /// A request to the service failed. The message distinguishes rejected evidence, a history that does not match the
+    /// pinned receipt, and an unreachable service.
     #[error("{}", of_service(.0))]
     Service(#[from] ClientError),
     /// The attestation evidence could not be obtained.
@@ -24,9 +25,9 @@ pub enum SidecarError {
     /// The request is invalid and was not sent.
     #[error("{message}")]
     Input {
-        /// The error code, as in responses of the service.
+        /// The error code, in the same style as the service's error responses.
         code: &'static str,
-        /// The invalid value, and the remedy.
+        /// A message that identifies the invalid value and how to fix it.
         message: String,
     },
     /// The service certificate could not be discovered.
@@ -35,9 +36,9 @@ pub enum SidecarError {
          discovery settings against the values published by the service operator."
     )]
     Discovery {
-        /// The discovery endpoint.
+        /// URL of the discovery endpoint.
         url: String,
-        /// The check that failed.
+        /// A description of the check that failed.
         why: String,
     },
     /// The local identity provider returned no token.
@@ -46,18 +47,18 @@ pub enum SidecarError {
          {{\"accessToken\": …}}."
     )]
     Token {
-        /// The identity provider.
+        /// URL of the identity provider.
         url: String,
-        /// The error.
+        /// The cause of the failure.
         why: String,
     },
-    /// The response of the service is malformed or cannot be decrypted.
+    /// The service's response is malformed or cannot be decrypted.
     #[error(
         "invalid response from the service: {0}. The response may have been encrypted with a key other than this \
          clean room's."
     )]
     Answer(String),
-    /// The key of the clean room is invalid.
+    /// The clean room's key is invalid.
     #[error("clean room key error: {0}")]
     Key(#[from] CryptoError),
     /// An encrypted file could not be fetched.
@@ -66,14 +67,15 @@ pub enum SidecarError {
          token has the required permissions"
     )]
     Storage {
-        /// Name of the file.
+        /// The file's name.
         file: String,
-        /// The error.
+        /// The cause of the failure.
         why: String,
     },
 }
 
-/// Returns the text of a failed request for a clean room, which has no profile and no `cgs login`.
+/// Formats a client error for a clean room. The client's default advice does not apply, because a clean room has no
+/// profile and cannot run `cgs login`.
 fn of_service(error: &ClientError) -> String {
     match error {
         ClientError::Refused { code, .. } if code == EVIDENCE_REFUSED => {
@@ -120,12 +122,13 @@ impl SidecarError {
         }
     }
 
-    /// Returns whether the service rejects the evidence: it does not verify, or meets no policy.
+    /// Returns whether the service rejected the evidence, because it failed verification or satisfied no policy.
     pub(crate) fn rejects_evidence(&self) -> bool {
         matches!(self, Self::Service(why) if why.code() == Some(EVIDENCE_REFUSED))
     }
 
-    /// Returns whether a retry can succeed without a change of the settings: another component may still be starting.
+    /// Returns whether a retry could succeed without any configuration change, for example because another component is
+    /// still starting.
     pub(crate) fn is_transient(&self) -> bool {
         match self {
             Self::Evidence(_)

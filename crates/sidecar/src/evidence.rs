@@ -1,5 +1,7 @@
-//! Evidence of the machine of a clean room, of whatever kind: that of its source, or of the machine itself if no agent answers, with
-//! reports of its GPUs.
+//! Obtains attestation evidence of any kind for a clean room.
+//!
+//! Evidence comes from the configured source, or directly from the machine if no attestation agent responds. GPU
+//! attestation reports are added if the machine has GPUs.
 
 use std::{path::Path, sync::OnceLock};
 
@@ -11,7 +13,7 @@ use evidence::{
 
 type Result<T, E = EvidenceError> = std::result::Result<T, E>;
 
-/// Obtains evidence that binds a public key and the nonce of the service, if there is one.
+/// Obtains evidence that binds a public key and, if given, a nonce from the service.
 pub(crate) async fn obtain(
     source: &dyn Source,
     public_pem: &str,
@@ -30,7 +32,7 @@ pub(crate) async fn obtain(
     };
     match tool.add_to(&*machine, key, nonce).await {
         Ok(both) => Ok(both),
-        // A policy tells whether the service needs them.
+        // Continue without GPU evidence. The contract's policy determines whether the service requires it.
         Err(why) => {
             tracing::warn!(%why, "this clean room has GPUs, but their attestation evidence is unavailable");
             Ok(machine)
@@ -38,7 +40,7 @@ pub(crate) async fn obtain(
     }
 }
 
-/// Returns whether no agent could be reached.
+/// Returns whether the error means that no attestation agent could be reached.
 fn is_unreachable(why: &EvidenceError) -> bool {
     match why {
         EvidenceError::Unreachable { .. } => true,
@@ -47,13 +49,15 @@ fn is_unreachable(why: &EvidenceError) -> bool {
     }
 }
 
-/// Returns the source in the machine itself, the same one for all requests: it keeps Intel's collateral.
+/// Returns the machine's built-in evidence source, if any. One instance is shared by all requests, because it caches
+/// Intel's collateral.
 fn of_machine() -> Result<Option<&'static dyn Source>> {
     static FOUND: OnceLock<Box<dyn Source>> = OnceLock::new();
     Ok(find_once(&FOUND, find)?.map(|source| &**source))
 }
 
-/// Returns NVIDIA's tool on a machine with GPUs, the same one for all requests: it keeps the reference values.
+/// Returns NVIDIA's attestation tool if the machine has GPUs. One instance is shared by all requests, because it caches
+/// the reference values.
 fn gpu_tool() -> Result<Option<&'static NvidiaTool>> {
     static FOUND: OnceLock<NvidiaTool> = OnceLock::new();
     find_once(&FOUND, || match NvidiaTool::find() {
@@ -62,7 +66,7 @@ fn gpu_tool() -> Result<Option<&'static NvidiaTool>> {
     })
 }
 
-/// Returns what was found before, or else looks for it.
+/// Returns the cached value, or calls `find` and caches its result if it finds something.
 fn find_once<T>(found: &OnceLock<T>, find: impl FnOnce() -> Result<Option<T>>) -> Result<Option<&T>> {
     match found.get() {
         Some(found) => Ok(Some(found)),
@@ -70,8 +74,8 @@ fn find_once<T>(found: &OnceLock<T>, find: impl FnOnce() -> Result<Option<T>>) -
     }
 }
 
-/// Finds a source in the machine itself: the launcher of Google Confidential Space, or the kernel of a TDX guest, whose quotes go to
-/// Intel Trust Authority if the environment has a key for it.
+/// Detects a built-in evidence source: the Google Confidential Space launcher, or the kernel of a TDX guest. TDX quotes
+/// are sent to Intel Trust Authority if the environment has an API key for it.
 fn find() -> Result<Option<Box<dyn Source>>> {
     let launcher = Path::new(ConfidentialSpace::DEFAULT_SOCKET);
     if launcher.exists() {

@@ -1,5 +1,5 @@
-//! Client of a clean room: authenticates with attestation evidence and receives what a contract releases to clean
-//! rooms.
+//! The clean room client. It authenticates with attestation evidence and receives whatever a contract releases to its
+//! clean rooms.
 //!
 //! ```no_run
 //! use evidence::Canned;
@@ -16,13 +16,14 @@
 //! # }
 //! ```
 //!
-//! A [`CleanRoom`] requests secrets, tokens, certificates, signatures and documents, checks consent, and reports
-//! events. The service encrypts its responses to the key that the evidence binds. [`serve`] offers the same operations
-//! to the other programs of the clean room as a local REST API, compatible with the `ccr-governance` sidecar of Azure
-//! Clean Room.
+//! A [`CleanRoom`] requests secrets, tokens, certificates, signatures and documents, checks consent and reports events.
+//! The service encrypts its responses to the key that the evidence binds. [`serve`] exposes the same operations to
+//! other programs in the clean room as a local REST API, compatible with the `ccr-governance` sidecar of Azure Clean
+//! Room.
 //!
-//! [`Link`] is the connection to the service. It checks the service certificate, which is given or found by
-//! [`Discovery`], and that the service continues the pinned history. [`Credentials`] has the key and the evidence.
+//! [`Link`] is the connection to the service. It verifies the service certificate, which is either configured or
+//! obtained through [`Discovery`], and checks that the service's history contains the pinned receipt. [`Credentials`]
+//! holds the key and the evidence.
 //!
 //! Released values stay in memory and are never printed. The only exception is [`TokenFile`], because cloud SDKs read
 //! ID tokens from files.

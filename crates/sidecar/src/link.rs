@@ -1,5 +1,7 @@
-//! The connection of a clean room to its service: the pin, the refusal of a service that was rolled back, and the members who
-//! can prove a recovered one.
+//! A clean room's connection to the service.
+//!
+//! The connection maintains the pinned receipt, blocks a service that has been rolled back, and tracks the members who
+//! can vouch for a recovered service.
 
 mod identity;
 
@@ -22,51 +24,55 @@ use tokio::sync::Notify;
 use crate::{Discovery, Result, Secret, SidecarError};
 use identity::{Anchor, Identity};
 
-/// Longest duration of an attempt to open or check the service.
+/// Maximum duration of one attempt to connect to the service or check its history.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Time for which nodes may lag before the service is refused.
+/// How long to wait for a lagging node to catch up before blocking the service.
 const MAX_LAG: Duration = Duration::from_secs(3);
 
-/// Error code of a restarted service that gives nothing to clean rooms until its members have confirmed the restart.
+/// The error code of a restarted service that releases nothing to clean rooms until its members have confirmed the
+/// restart.
 const RESUMING_CODE: &str = "ServiceResuming";
 
-/// Time until a missing transaction is looked for again. It doubles each time.
+/// Initial delay before checking again for a missing transaction. The delay doubles after each check.
 const MIN_PAUSE: Duration = Duration::from_secs(1);
 
 const MAX_PAUSE: Duration = Duration::from_secs(60);
 
-/// Trust anchor for the service.
+/// The trust anchor for authenticating the service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Trust {
-    /// The service certificate.
+    /// A configured service certificate.
     Certificate(Certificate),
-    /// Discovery of the certificate, repeated when the service has a new one.
+    /// Discover the certificate from an attested node, and again whenever the service certificate changes.
     Discovery(Discovery),
 }
 
-/// Whether a request may be repeated if its outcome is unknown.
+/// Whether a request can be retried when its outcome is unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Retry {
-    /// Repeating the request has no further effect.
+    /// The request is always safe to retry, because repeating it has no further effect.
     Idempotent,
-    /// Only if the service has certainly not processed it.
+    /// The request can be retried only if the service has definitely not processed it.
     IfRejected,
 }
 
-/// The connection to the service. It is opened by the first request, and checks that the service continues the pinned
-/// history.
+/// A connection to the service. It opens on the first request, and checks that the service's history contains the
+/// pinned receipt.
 #[derive(Debug)]
 pub struct Link {
     live: LiveService<PinnedSource>,
 }
 
 impl Link {
-    /// Creates a connection to `https://HOST:PORT` without sending anything. The disk of a new clean room is empty, so
-    /// `pin` is all that it knows about the history of the service; without a pin, any history is accepted.
+    /// Creates a connection to `https://HOST:PORT` without sending any requests.
+    ///
+    /// A new clean room starts with an empty disk, so `pin` is all that it knows about the service's history. Without a
+    /// pinned receipt, any history is accepted.
     ///
     /// # Errors
-    /// [`ClientError::Url`], or [`ClientError::Crypto`] for a certificate that TLS cannot use.
+    /// Returns [`ClientError::Url`] for an invalid URL, or [`ClientError::Crypto`] for a certificate that TLS cannot
+    /// use.
     pub fn new(url: &str, trust: Trust, pin: Option<Pin>) -> Result<Self> {
         if let Trust::Certificate(certificate) = &trust {
             Connection::new(url, certificate.clone(), None)?;
@@ -86,7 +92,7 @@ impl Link {
         Ok(Self { live })
     }
 
-    /// Requires attestation: a node must present evidence that meets `policy` before any request is sent to it.
+    /// Requires each node to present attestation evidence that satisfies `policy` before any request is sent to it.
     #[must_use]
     pub fn requiring(self, policy: NodePolicy) -> Self {
         let live = LiveService::new(PinnedSource {
@@ -96,10 +102,10 @@ impl Link {
         Self { live }
     }
 
-    /// Adds addresses of other nodes of the service, which are used if a node does not answer or lags.
+    /// Adds the URLs of other nodes of the service, to be used if a node is unresponsive or lagging.
     ///
     /// # Errors
-    /// [`ClientError::Url`]
+    /// Returns [`ClientError::Url`] if a URL is invalid.
     pub fn also_at(self, urls: &[String]) -> Result<Self> {
         let mut source = self.live.into_source();
         if let Trust::Certificate(certificate) = &source.trust {
@@ -110,15 +116,16 @@ impl Link {
         Ok(Self { live })
     }
 
-    /// Takes the addresses of the nodes from an earlier clean room, which [`Self::addresses`] has returned there. They need not be
-    /// valid any more, and the nodes have to prove the same as others.
+    /// Adds the node URLs that a previous clean room obtained from [`Self::addresses`]. They may be out of date, and
+    /// these nodes are authenticated like any others.
     #[must_use]
     pub fn with_addresses(self, addresses: Vec<String>) -> Self {
         self.source().state().addresses = addresses;
         self
     }
 
-    /// Returns the addresses of the nodes for the next clean room; none if the configured address is the only one.
+    /// Returns the node URLs to pass on to the next clean room. The list is empty if the service publishes only the
+    /// configured URL.
     #[must_use]
     pub fn addresses(&self) -> Vec<String> {
         let Some(service) = self.live.opened() else {
@@ -138,7 +145,7 @@ impl Link {
         self.live.source()
     }
 
-    /// Returns the address of the service.
+    /// Returns the configured service URL.
     #[must_use]
     pub fn url(&self) -> &str {
         &self.source().url
@@ -150,25 +157,27 @@ impl Link {
         &self.source().trust
     }
 
-    /// Waits for a restart of the service. The pin should then be renewed: only receipts distinguish two histories
-    /// with the same transaction id.
+    /// Waits until the service restarts. The caller should then renew the pinned receipt, because only receipts can
+    /// distinguish two histories with the same transaction ID.
     pub(crate) async fn restarted(&self) {
         self.source().restarted.notified().await;
     }
 
-    /// Checks the pin and moves it to the last response. Also reads the members and addresses of the service.
+    /// Checks the pinned receipt and advances it to the latest transaction seen. Also refreshes the service's member
+    /// list and node URLs.
     pub(crate) async fn renew_pin(&self) -> Result<Option<Pin>> {
         self.live.service().await?;
         self.live.keep_pin().await?;
         Ok(self.last_pin())
     }
 
-    /// Returns the last pin without a request.
+    /// Returns the latest pinned receipt, without contacting the service.
     pub(crate) fn last_pin(&self) -> Option<Pin> {
         self.source().state().pin.clone()
     }
 
-    /// Sends a request, with retries. If the service waits for its members all the time, the error names them.
+    /// Sends a request, with retries. If the service is still waiting for members to confirm a restart when the retries
+    /// run out, the error lists those members.
     pub(crate) async fn send(
         &self,
         (method, path): (Method, &str),
@@ -208,7 +217,7 @@ impl Link {
         }
     }
 
-    /// Returns the names of the members who have not confirmed the last restart of the service.
+    /// Returns the names of the members that have not yet confirmed the service's last restart.
     async fn awaited(&self) -> Option<String> {
         let service = self.live.service().await.ok()?;
         let (status, members) = tokio::join!(service.resume_status(), service.members());
@@ -219,9 +228,9 @@ impl Link {
     }
 }
 
-// The service as the settings of a clean room and its pin describe it.
+// Opening the service from a clean room's settings and pinned receipt.
 
-/// Opens the service of a clean room, which has the pin in memory only.
+/// Opens service connections for a clean room, which holds its pinned receipt only in memory.
 #[derive(Debug)]
 struct PinnedSource {
     url: String,
@@ -235,10 +244,11 @@ struct PinnedSource {
 #[derive(Debug, Default)]
 struct SourceState {
     identity: Identity,
-    /// Addresses that the service had published when it was opened last, or those from an earlier clean room.
+    /// The node URLs that the service published when it was last opened, or the URLs inherited from a previous clean
+    /// room.
     addresses: Vec<String>,
     pin: Option<Pin>,
-    /// The detected fork, because of which no requests are sent.
+    /// The fork that was detected, if any. While it applies, no requests are sent.
     refusal: Option<Refusal>,
 }
 
@@ -274,15 +284,15 @@ impl ServiceSource for PinnedSource {
         let newer = self.remember_fork(newer_pin(service, pin.as_ref()).await)?;
         self.renew_identity(service).await;
         let mut state = self.state();
-        // Another task may have stored a higher one.
+        // Only advance the pinned receipt, since another task may already have stored a later receipt.
         if let Some(pin) = newer.filter(|pin| pin.tx_id() > state.pin.as_ref().and_then(Pin::tx_id)) {
             state.pin = Some(pin);
         }
         Ok(())
     }
 
-    /// Only looks for the transactions that the service has shown: the pin is renewed by a task that waits for a
-    /// [restart](Link::restarted), and no request waits for a receipt.
+    /// Checks only that the service still has the transactions that it previously reported. A separate task renews the
+    /// pinned receipt after a [restart](Link::restarted), so that no request has to wait for a receipt.
     async fn check(&self, service: &Service) -> Result<()> {
         let check = async {
             let checked = service.check_seen().await;
@@ -292,8 +302,10 @@ impl ServiceSource for PinnedSource {
         self.in_time(check).await
     }
 
-    /// Refuses a service that has lost transactions. After a while they are looked for again, unless another receipt proves the
-    /// fork: then no more requests are sent until the process restarts without the pin.
+    /// Blocks requests to a service that has lost transactions.
+    ///
+    /// The transactions are checked again after a delay. If a conflicting receipt proves a fork, however, no more
+    /// requests are sent until the process is restarted without the pinned receipt.
     fn admits(&self) -> Result<bool> {
         match &self.state().refusal {
             Some(refusal) if refusal.holds() => Err(ClientError::Forked {
@@ -326,7 +338,7 @@ impl PinnedSource {
             Some(earlier) => connection.continuing(earlier.connection()),
             None => connection.with_published(&self.state().addresses),
         };
-        // A refused service has had its time.
+        // A service that is already blocked has had time to catch up, so do not wait again.
         let max_lag = if self.state().refusal.is_some() {
             Duration::ZERO
         } else {
@@ -346,7 +358,7 @@ impl PinnedSource {
         Ok(service.with_max_lag(MAX_LAG))
     }
 
-    /// Stores a fork, which later requests are refused with.
+    /// If `outcome` reports a fork, records it so that later requests fail with the same error.
     fn remember_fork<T>(&self, outcome: client::Result<T>) -> Result<T> {
         if let Err(ClientError::Forked { fork }) = &outcome {
             tracing::error!(%fork, "the service's history does not match the pinned receipt; blocking requests");
@@ -374,16 +386,18 @@ async fn newer_pin(service: &Service, pin: Option<&Pin>) -> client::Result<Optio
         return Ok(None);
     };
     match service.receipt(seen).await {
-        // The old pin remains valid.
+        // No receipt is available yet, so keep the current pinned receipt, which is still valid.
         Err(ClientError::NotYet { .. }) => Ok(None),
         receipt => Ok(Some(Pin::new(seen, receipt?))),
     }
 }
 
-// Refusal of a service that does not show the known history.
+// Blocking a service whose history does not match the known history.
 
-/// A service that does not show the known history. No requests are sent to it, except to check again: a missing
-/// transaction may still arrive, for example if a node lags. Another receipt proves a fork for good.
+/// A block on a service whose history does not match the known history.
+///
+/// The only requests sent are periodic rechecks, since a missing transaction may still appear, for example if a node is
+/// lagging. A conflicting receipt proves a fork and makes the block permanent.
 #[derive(Debug)]
 struct Refusal {
     fork: Fork,
@@ -392,12 +406,12 @@ struct Refusal {
 }
 
 impl Refusal {
-    /// Records the result of a check after an earlier one.
+    /// Records a detected fork, taking over the backoff from the `earlier` block, if any.
     fn new(fork: Fork, earlier: Option<Self>) -> Self {
         let since = Instant::now();
         match earlier {
             Some(earlier) if earlier.is_final() => earlier,
-            // Several callers may report the result of one check.
+            // Do not increase the delay, since several callers may report the result of the same check.
             Some(earlier) if earlier.holds() => Self { fork, ..earlier },
             Some(earlier) => Self {
                 fork,
@@ -412,12 +426,12 @@ impl Refusal {
         }
     }
 
-    /// Returns the difference from the known history.
+    /// Returns how the service's history differs from the known history.
     fn fork(&self) -> &Fork {
         &self.fork
     }
 
-    /// Returns whether the service is refused without another check.
+    /// Returns whether the block is still in effect, so that no recheck is due.
     fn holds(&self) -> bool {
         self.is_final() || self.since.elapsed() < self.pause
     }

@@ -1,14 +1,14 @@
-//! Paths and queries of the service.
+//! Builds and validates paths and query strings for requests to the service.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::{Result, SidecarError};
 
-/// All characters except unreserved ones (RFC 3986, section 2.3).
+/// The characters to percent-encode: all except the unreserved characters (RFC 3986, section 2.3).
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 const MAX_PREFIX: usize = 512;
 
-/// Normalizes the path of a contract (`ccrgovApiPathPrefix`) to a form without surrounding slashes.
+/// Validates a contract's API path (`ccrgovApiPathPrefix`) and strips its leading and trailing slashes.
 pub(crate) fn prefix(text: &str) -> Result<String> {
     let path = text.trim_matches('/');
     let plain = |part: &str| {
@@ -22,7 +22,7 @@ pub(crate) fn prefix(text: &str) -> Result<String> {
     Err(SidecarError::input("ApiPathPrefixInvalid", message))
 }
 
-/// Encodes a path segment. Dot segments are rejected.
+/// Percent-encodes a path segment. Empty and dot segments are rejected.
 pub(crate) fn segment(name: &'static str, text: &str) -> Result<String> {
     if ["", ".", ".."].contains(&text) {
         return Err(SidecarError::input(
@@ -33,8 +33,9 @@ pub(crate) fn segment(name: &'static str, text: &str) -> Result<String> {
     Ok(utf8_percent_encode(text, ESCAPED).to_string())
 }
 
-/// Encodes a query string with its question mark. The service decodes the query before it splits it, as CCF does, so
-/// values cannot contain separators, not even escaped ones.
+/// Encodes a query string, including the leading `?`.
+///
+/// Like CCF, the service decodes the query before splitting it, so values cannot contain `&` or `=`, even if escaped.
 pub(crate) fn query(parameters: &[(&'static str, &str)]) -> Result<String> {
     let mut query = String::new();
     for (name, value) in parameters {

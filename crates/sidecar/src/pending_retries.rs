@@ -1,4 +1,4 @@
-//! Requests that are repeated as the same ones, because their answers were lost.
+//! Tracks requests whose responses were lost, so that a retry can reuse the same request ID.
 
 use std::{
     collections::BTreeMap,
@@ -10,29 +10,30 @@ use client::ClientError;
 
 use crate::{Result, SidecarError};
 
-/// Time for which the service recognises a repeated request.
+/// How long the service recognises a repeated request ID.
 pub(crate) const REPEATABLE: Duration = Duration::from_secs(600);
 
-/// Remembered requests.
+/// Maximum number of unanswered requests to remember.
 const MAX_REQUESTS: usize = 256;
 
-/// Requests that the service counts or records, and whose answers were lost. When a program asks for the same again, the same
-/// request is repeated, so that it has no second effect.
+/// Remembers counted or recorded requests whose responses were lost.
+///
+/// When a workload asks for the same item again, the original request is repeated, so that it takes effect only once.
 #[derive(Debug, Default)]
 pub(crate) struct UnansweredRequests(Mutex<BTreeMap<String, CountedRequest>>);
 
-/// A request, as far as the service compares it with earlier ones.
+/// The parts of a request by which the service recognises a repeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct CountedRequest {
-    /// Id, hex.
+    /// The hex request ID.
     pub(crate) id: String,
     pub(crate) path: String,
     since: Instant,
-    /// Whether the service may have carried out an earlier attempt.
+    /// Whether the service may already have processed a previous attempt.
     may_be_done: bool,
 }
 
-/// A request on its way.
+/// A request that is in flight.
 #[derive(Debug)]
 pub(crate) struct PendingRequest<'a> {
     requests: &'a UnansweredRequests,
@@ -41,27 +42,29 @@ pub(crate) struct PendingRequest<'a> {
     progress: Progress,
 }
 
-/// What is known of the present attempt.
+/// What is known about the outcome of the current attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Progress {
-    /// The service may have carried it out. So it is at first, since the program can give up at any time, and ask again.
+    /// The service may have processed the attempt. This is the initial state, because the workload can cancel at any
+    /// time and ask again.
     Unknown,
-    /// The service has not received it, or has done nothing.
+    /// The service did not receive the attempt, or rejected it without any effect.
     Nothing,
     Answered,
 }
 
 impl UnansweredRequests {
-    /// Returns the request to send for an item: the unanswered one if it is not older than `max_age`, otherwise a new one.
+    /// Returns the request to send for `item`: the unanswered request if it is younger than `max_age`, and otherwise a
+    /// new request.
     ///
     /// # Errors
-    /// [`SidecarError::Key`] if the operating system has no randomness.
+    /// Returns [`SidecarError::Key`] if the operating system's random number generator fails.
     pub(crate) fn next<'a>(&'a self, item: &'a str, path: String, max_age: Duration) -> Result<PendingRequest<'a>> {
         let id = hex::encode(crypto::random_bytes::<16>()?);
         Ok(self.next_with_id(item, path, max_age, id))
     }
 
-    /// As [`Self::next`], with the id of a new request.
+    /// Like [`Self::next`], but uses `id` if a new request is created.
     pub(crate) fn next_with_id<'a>(
         &'a self,
         item: &'a str,
@@ -99,11 +102,14 @@ impl UnansweredRequests {
 }
 
 impl PendingRequest<'_> {
-    /// Ends the request, and returns its outcome. It is remembered while the service may have carried it out without an answer; an
-    /// attempt that was not sent does not change that.
+    /// Completes the attempt and returns its outcome.
+    ///
+    /// The request stays remembered for as long as the service may have processed it without a response arriving. A
+    /// later attempt that was never sent does not change that.
     ///
     /// # Errors
-    /// Those of the outcome; [`ClientError::OutcomeUnknown`] for an attempt that was not sent after one that may have been carried out.
+    /// Returns the error in `outcome`. If this attempt was never sent but a previous attempt may have been processed,
+    /// returns [`ClientError::OutcomeUnknown`] instead.
     pub(crate) fn settle<T>(mut self, outcome: Result<T>) -> Result<T> {
         self.progress = match &outcome {
             Ok(_) => Progress::Answered,
@@ -133,11 +139,11 @@ impl Drop for PendingRequest<'_> {
     }
 }
 
-/// Returns what an error tells of the attempt.
+/// Infers from an error whether the service may have processed the attempt.
 fn progress_after(why: &SidecarError) -> Progress {
     match why {
         SidecarError::Service(why) if why.is_outcome_unknown() => Progress::Unknown,
-        // A refusal with 503 says that nothing was done.
+        // Like a 4xx status, a 503 response guarantees that the request had no effect.
         SidecarError::Service(ClientError::Refused {
             status: ..=499 | 503, ..
         }) => Progress::Nothing,
@@ -180,7 +186,8 @@ mod tests {
         .into())
     }
 
-    /// Sends a request for an item; returns its id, and the error that the program gets.
+    /// Simulates a request for `item` with the given outcome. Returns the request ID and the error that the workload
+    /// would see.
     fn ask(requests: &UnansweredRequests, item: &str, outcome: Result<()>) -> (String, Option<SidecarError>) {
         let pending = requests.next(item, format!("/{item}"), REPEATABLE).unwrap();
         let id = pending.request.id.clone();
@@ -193,7 +200,7 @@ mod tests {
         let (first, _) = ask(&requests, "a", lost());
         assert_eq!(first.len(), 32);
         assert_ne!(ask(&requests, "b", Ok(())).0, first);
-        // Neither a refusal nor silence tells what became of the first attempt.
+        // Neither a later rejection nor another lost response reveals what happened to the first attempt.
         for outcome in [lost(), unsent(), refused(403), refused(503), refused(500), Ok(())] {
             assert_eq!(ask(&requests, "a", outcome).0, first);
         }

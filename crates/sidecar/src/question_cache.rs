@@ -10,13 +10,13 @@ use client::Question;
 
 use crate::Committed;
 
-/// Time for which the questions of a contract are answered from memory if the service wants fresh evidence for each request.
+/// How long to cache a contract's open questions if the service requires fresh evidence for every request.
 const KEPT_FOR: Duration = Duration::from_secs(10);
 
-/// Contracts whose questions are kept.
+/// Maximum number of contracts whose questions are cached.
 const MAX_CONTRACTS: usize = 64;
 
-/// The open questions of contracts that were read with fresh evidence, by their paths.
+/// Caches the open questions that were fetched with fresh evidence, keyed by request path.
 #[derive(Debug, Default)]
 pub(crate) struct KeptQuestions(Mutex<BTreeMap<String, ReadQuestions>>);
 

@@ -1,4 +1,4 @@
-//! The requests of a clean room.
+//! The requests that a clean room sends to the service.
 
 mod budgets;
 mod id_tokens;
@@ -25,57 +25,58 @@ pub use results::{Announced, NewResult};
 
 pub use id_tokens::{TokenAlgorithm, TokenOptions};
 
-/// Nonces per request: one if a policy requires fresh evidence, and another if a response was lost after the service
-/// had consumed the first.
+/// Maximum number of nonces to fetch for one request: one if the policy requires fresh evidence, and another if a
+/// response is lost after the service has consumed the first.
 const MAX_NONCES: usize = 2;
 
-/// Longest id that a program can give to a request, in bytes.
+/// Maximum length of a workload-supplied request ID, in bytes.
 const MAX_ID_BYTES: usize = 200;
 
-/// Status for a method that the service does not know.
+/// The HTTP status with which the service rejects an unsupported method.
 const METHOD_NOT_ALLOWED: u16 = 405;
 
-/// Consent to an operation.
+/// The parties' consent status for an operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Consent {
     /// Whether the operation is allowed.
     pub status: Switch,
-    /// Reason, if it is not.
+    /// The reason why the operation is not allowed, if it is not.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<Reason>,
 }
 
-/// Claims of a requested ID token.
+/// The claims to request in an ID token.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TokenRequest {
-    /// Subject: `sub`.
+    /// The token's subject (`sub`).
     #[serde(rename = "sub")]
     pub subject: String,
-    /// Tenant whose issuer URL becomes `iss`.
+    /// The tenant whose issuer URL is used as `iss`.
     pub tenant_id: String,
-    /// Audience: `aud`.
+    /// The token's audience (`aud`).
     #[serde(rename = "aud")]
     pub audience: String,
-    /// Issuer URL that replaces that of the tenant: `iss`.
+    /// An issuer URL (`iss`) that overrides the tenant's issuer URL.
     #[serde(default, rename = "iss")]
     pub issuer: Option<String>,
 }
 
 impl CleanRoom {
-    /// Returns a secret.
+    /// Requests the secret with the given ID.
     ///
     /// # Errors
-    /// Errors of the service name the unmet requirement; this holds for every method.
+    /// Fails if the service is unreachable or rejects the request. For this and every other method, a rejection
+    /// identifies the requirement that was not met.
     pub async fn secret(&self, id: &str) -> Result<Committed<Secret>> {
         self.fetch_wrapped(&format!("secrets/{}", segment("secret ID", id)?))
             .await
     }
 
-    /// Stores a secret for the clean rooms of the contract and returns its id.
+    /// Stores a secret for the contract's clean rooms, and returns the secret's ID.
     ///
     /// # Errors
-    /// As [`Self::secret`].
+    /// See [`Self::secret`].
     pub async fn store_secret(&self, name: &str, value: &str) -> Result<Committed<String>> {
         #[derive(Deserialize)]
         #[serde(rename_all = "camelCase")]
@@ -94,11 +95,13 @@ impl CleanRoom {
         Ok(parse::<Stored>(&answer)?.map(|stored| stored.secret_id))
     }
 
-    /// Adds or removes claims of the policy of a delegate: `{type: "add" | "remove", policyType, claims}`. For the
-    /// type `secrets`, the delegate id is that of the secret.
+    /// Adds claims to or removes claims from a delegate's policy.
+    ///
+    /// `change` has the form `{type: "add" | "remove", policyType, claims}`. If `kind` is `secrets`, `id` is the
+    /// secret's ID.
     ///
     /// # Errors
-    /// As [`Self::secret`].
+    /// See [`Self::secret`].
     pub async fn delegate(&self, kind: &str, id: &str, change: &Value) -> Result<Committed<()>> {
         let kind = segment("delegate type", kind)?;
         let id = segment("delegate ID", id)?;
@@ -108,29 +111,31 @@ impl CleanRoom {
         ))
     }
 
-    /// Returns whether the contract may be executed (`execution`), logged (`logging`) or monitored (`telemetry`).
+    /// Checks the parties' consent for a contract option: `execution`, `logging` or `telemetry`.
     ///
     /// # Errors
-    /// As [`Self::secret`].
+    /// See [`Self::secret`].
     pub async fn consent(&self, option: &str) -> Result<Committed<Consent>> {
         self.fetch(&format!("runtimeoptions/{}/status", segment("option", option)?))
             .await
     }
 
-    /// Returns whether the contract has a policy for clean rooms, whether or not this one meets it. Without an answer, it is
-    /// assumed to have one. Nothing is recorded.
+    /// Returns whether the contract has a clean room policy, regardless of whether this clean room satisfies it.
+    ///
+    /// If the service does not respond, a policy is assumed to exist. The request records nothing in the ledger.
     pub async fn has_policy(&self) -> bool {
-        // The service compares the evidence with the policy before it looks at the option, which does not exist.
+        // Query an option that does not exist. The service checks the policy first, so the error reveals whether there
+        // is one.
         match self.consent("none").await {
             Err(SidecarError::Service(refusal)) => refusal.cause() != Some(RefusalCause::PolicyMissing),
             _ => true,
         }
     }
 
-    /// Returns the same for a user document.
+    /// Checks the consent for an option of a user document, as [`Self::consent`] does for the contract.
     ///
     /// # Errors
-    /// As [`Self::secret`].
+    /// See [`Self::secret`].
     pub async fn document_consent(&self, document: &str, option: &str) -> Result<Committed<Consent>> {
         let document = segment("document ID", document)?;
         let option = segment("option", option)?;
@@ -138,20 +143,23 @@ impl CleanRoom {
             .await
     }
 
-    /// Records an audit event. Events can be filtered by their id and scope. If the answer was lost, the same event is recorded once
-    /// within ten minutes.
+    /// Records an audit event. Events can later be filtered by `id` and `scope`.
+    ///
+    /// If the response is lost, repeating the same event within ten minutes records it only once.
     ///
     /// # Errors
-    /// As [`Self::secret`]. After [`ClientError::OutcomeUnknown`] the event may have been recorded.
+    /// See [`Self::secret`]. After [`ClientError::OutcomeUnknown`], the event may have been recorded.
     pub async fn event(&self, data: &Value, id: Option<&str>, scope: Option<&str>) -> Result<Committed<()>> {
         self.record_event(data, (id, scope), None).await
     }
 
-    /// Records an audit event as [`Self::event`]. Repetitions with the same `request`, any text, and the same event record nothing for
-    /// ten minutes, whether or not the first one was answered.
+    /// Like [`Self::event`], but with an idempotency key, `request`, which can be any string.
+    ///
+    /// For ten minutes, repeating the same event with the same key records nothing, whether or not the first response
+    /// arrived.
     ///
     /// # Errors
-    /// As [`Self::event`].
+    /// See [`Self::event`].
     pub async fn event_once(
         &self,
         data: &Value,
@@ -180,7 +188,8 @@ impl CleanRoom {
                 status: METHOD_NOT_ALLOWED,
                 ..
             })) => {
-                // An earlier version of the service, which would record a repeated event again.
+                // Fall back for older services. They do not deduplicate events, so retry only if the request was
+                // definitely rejected.
                 let answer = self.send(Method::PUT, &path, body, Retry::IfRejected).await?;
                 Ok(without_value(&answer))
             }
@@ -188,19 +197,22 @@ impl CleanRoom {
         }
     }
 
-    /// Returns an ID token that is valid for five minutes and signed with the accepted algorithm.
+    /// Requests an ID token that is valid for five minutes and signed with the algorithm that the members have
+    /// accepted.
     ///
     /// # Errors
-    /// As [`Self::secret`].
+    /// See [`Self::secret`].
     pub async fn token(&self, wanted: &TokenRequest) -> Result<Committed<Secret>> {
         self.token_with(wanted, &TokenOptions::default()).await
     }
 
-    /// Returns a certificate in the member `cert`. The request is `{publicKey, subjectName, subjectAlternateNames,
-    /// validityPeriodDays}` with the key in PEM.
+    /// Requests a certificate, which is returned in the response's `cert` field.
+    ///
+    /// `wanted` has the form `{publicKey, subjectName, subjectAlternateNames, validityPeriodDays}`, with the key in
+    /// PEM.
     ///
     /// # Errors
-    /// As [`Self::secret`].
+    /// See [`Self::secret`].
     pub async fn certificate(&self, wanted: &Value) -> Result<Committed<Value>> {
         let path = self.path("ca/generateEndorsedCert")?;
         let body = self.credentials.signed_body(wanted, since_1970().as_millis()).await?;
@@ -210,10 +222,10 @@ impl CleanRoom {
         self.unwrap(&answer)?.try_map(json)
     }
 
-    /// Signs a payload with the key of the service (RSASSA-PSS with SHA-256) and returns the signature in base64.
+    /// Signs a payload with the service's signing key (RSASSA-PSS with SHA-256), and returns the signature in base64.
     ///
     /// # Errors
-    /// As [`Self::secret`].
+    /// See [`Self::secret`].
     pub async fn sign(&self, payload: &[u8]) -> Result<Committed<Secret>> {
         let mut body = self.credentials.body_with_key().await?;
         body.insert("payload".into(), BASE64_STANDARD.encode(payload).into());
@@ -223,30 +235,30 @@ impl CleanRoom {
         self.unwrap(&answer)
     }
 
-    /// Returns an accepted member document.
+    /// Fetches an accepted member document.
     ///
     /// # Errors
-    /// As [`Self::secret`].
+    /// See [`Self::secret`].
     pub async fn member_document(&self, id: &str) -> Result<Committed<Value>> {
         self.fetch_wrapped(&format!("memberdocuments/accepted/{}", segment("document ID", id)?))
             .await?
             .try_map(json)
     }
 
-    /// Returns an accepted user document.
+    /// Fetches an accepted user document.
     ///
     /// # Errors
-    /// As [`Self::secret`].
+    /// See [`Self::secret`].
     pub async fn user_document(&self, id: &str) -> Result<Committed<Value>> {
         self.fetch_wrapped(&format!("userdocuments/accepted/{}", segment("document ID", id)?))
             .await?
             .try_map(json)
     }
 
-    /// Returns the sealed text of the contract: `{contractId, terms, data}`.
+    /// Fetches the contract's sealed text, as `{contractId, terms, data}`.
     ///
     /// # Errors
-    /// As [`Self::secret`].
+    /// See [`Self::secret`].
     pub async fn contract_text(&self) -> Result<Committed<Value>> {
         let told = self.fetch_wrapped("text").await?.try_map(json)?;
         told.try_map(|sealed| {
@@ -255,10 +267,10 @@ impl CleanRoom {
         })
     }
 
-    /// Returns the members as in `GET /gov/service/members`.
+    /// Fetches the member list, in the format of `GET /gov/service/members`.
     ///
     /// # Errors
-    /// As [`Self::secret`].
+    /// See [`Self::secret`].
     pub async fn members(&self) -> Result<Committed<Value>> {
         let path = format!("/gov/service/members?{API_VERSION}");
         parse(
@@ -269,10 +281,10 @@ impl CleanRoom {
         )
     }
 
-    /// Returns whether the owner of a token is a user of the service.
+    /// Checks whether the holder of `token` is a registered user of the service.
     ///
     /// # Errors
-    /// As [`Self::secret`].
+    /// See [`Self::secret`].
     pub async fn user_status(&self, token: &Secret) -> Result<Committed<Value>> {
         let request = (Method::POST, "/app/users/identities/self/status");
         parse(
@@ -292,14 +304,16 @@ impl CleanRoom {
         self.unwrap(&answer)
     }
 
-    /// Sends a request for an item that the terms of the contract may count. It has an id, which stays the same when the request is
-    /// repeated because its answer was lost, here or when a program asks for the same item again within `max_age`.
+    /// Sends a request for an item that may count towards the contract's release limits.
+    ///
+    /// The request carries an ID so that it is counted only once. If the response is lost, the ID is reused, both for
+    /// retries here and when the workload requests the same item again within `max_age`.
     async fn send_counted(&self, item: &str, path: String, body: BodyFields, max_age: Duration) -> Result<Answer> {
         let pending = self.unanswered.next(item, path, max_age)?;
         self.send_pending(pending, body).await
     }
 
-    /// Sends a request as [`Self::send_counted`], under the id that the program has given, if there is one.
+    /// Like [`Self::send_counted`], but uses the workload's own request ID if it supplied one.
     async fn send_once(&self, item: &str, path: String, body: BodyFields, id: Option<&str>) -> Result<Answer> {
         let Some(id) = id else {
             return self.send_counted(item, path, body, REPEATABLE).await;
@@ -308,7 +322,7 @@ impl CleanRoom {
             let message = format!("requestId must be 1 to {MAX_ID_BYTES} bytes long.");
             return Err(SidecarError::input("InvalidInput", message));
         }
-        // The service takes hexadecimal digits.
+        // Hash the workload's ID, because the service accepts only hex digits.
         let id = hex::encode(crypto::sha256(id.as_bytes()));
         let item = format!("{item} {id}");
         let pending = self.unanswered.next_with_id(&item, path, REPEATABLE, id);
@@ -323,7 +337,7 @@ impl CleanRoom {
         pending.settle(outcome)
     }
 
-    /// Sends a request with evidence whose response is not encrypted.
+    /// Sends a request with evidence and parses its unencrypted response.
     async fn fetch<T: DeserializeOwned>(&self, rest: &str) -> Result<Committed<T>> {
         let path = self.path(rest)?;
         parse(
@@ -340,13 +354,13 @@ impl CleanRoom {
         self.send(method, &path, body, retry).await
     }
 
-    /// Sends a request. If the service rejects the evidence and newer evidence is available, retries once: a policy
-    /// may require a later firmware version, which may be running already.
+    /// Sends a request, retrying once if the service rejects the evidence and newer evidence is available. The policy
+    /// may require a firmware update that the machine has already received.
     async fn send(&self, method: Method, path: &str, mut body: BodyFields, retry: Retry) -> Result<Answer> {
         self.send_with(method, path, &mut body, retry).await
     }
 
-    /// Sends a request as [`Self::send`], and leaves the evidence in `body` that the service has accepted.
+    /// Like [`Self::send`], but updates `body` with the evidence that the service finally accepted.
     async fn send_with(&self, method: Method, path: &str, body: &mut BodyFields, retry: Retry) -> Result<Answer> {
         match self.send_with_nonce(method.clone(), path, body, retry).await {
             Err(why) if why.rejects_evidence() => match self.credentials.replacement_proof().await {
@@ -360,8 +374,8 @@ impl CleanRoom {
         }
     }
 
-    /// Sends a request. If a policy requires fresh evidence, the service rejects the request without any effect, and
-    /// it is repeated with evidence that binds a nonce.
+    /// Sends a request, retrying with nonce-bound evidence if the policy requires fresh evidence. The rejected attempt
+    /// has no effect.
     async fn send_with_nonce(&self, method: Method, path: &str, body: &mut BodyFields, retry: Retry) -> Result<Answer> {
         let token = self.credentials.token().await?;
         let send = async |body: &BodyFields| {
@@ -383,7 +397,7 @@ impl CleanRoom {
         send(body).await
     }
 
-    /// Requests a nonce, which is valid once and for a few minutes.
+    /// Requests a single-use nonce, which is valid for a few minutes.
     async fn nonce(&self) -> Result<[u8; 32]> {
         #[derive(Deserialize)]
         struct Given {
@@ -417,7 +431,8 @@ fn without_value(answer: &Answer) -> Committed<()> {
     }
 }
 
-/// Returns the transaction that has recorded an event: an earlier one if the request was repeated.
+/// Returns the transaction that recorded an event. For a repeated request, this is the transaction of the original
+/// request.
 fn recorded_event(answer: &Answer) -> Result<Committed<()>> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
@@ -441,7 +456,7 @@ fn parse<T: DeserializeOwned>(answer: &Answer) -> Result<Committed<T>> {
 
 #[expect(clippy::needless_pass_by_value, reason = "the shape that try_map wants")]
 fn json(secret: Secret) -> Result<Value> {
-    // The parser's error could quote the secret.
+    // Discard the parser's error, which could quote the secret.
     serde_json::from_slice(secret.as_bytes()).map_err(|_| SidecarError::answer("the decrypted value is not valid JSON"))
 }
 
@@ -461,13 +476,14 @@ impl<T> Committed<T> {
     }
 }
 
-// Secrets by owner and name. An id contains the 64 digits of its owner's.
+// Looking up secrets by owner and name. A secret's ID is the owner's 64-digit member ID, an underscore and the name.
 
 impl CleanRoom {
-    /// Returns the secret that a member has stored with a name. The member is given by its name or id.
+    /// Requests the secret that a member stored under `name`. `owner` is the member's name or ID.
     ///
     /// # Errors
-    /// As [`Self::secret`], and [`SidecarError`] with the code `MemberNotFound` if not exactly one member has that name.
+    /// See [`Self::secret`]. Also returns a [`SidecarError`] with code `MemberNotFound` unless exactly one member
+    /// matches `owner`.
     pub async fn secret_of(&self, owner: &str, name: &str) -> Result<Committed<Secret>> {
         let members = self.members().await?.value;
         self.secret(&format!("{}_{name}", id_of(owner, &members)?)).await
@@ -510,7 +526,7 @@ mod tests {
                 "memberData": { "identifier": name },
             })
         };
-        // A member cannot take the secrets of another by its name.
+        // A member must not be able to impersonate another secret owner through its choice of name.
         let members = [
             member("a1", "ada"),
             member("b2", "birch"),

@@ -1,4 +1,4 @@
-//! Released values, which stay in memory.
+//! A wrapper for released secret values, which are held only in memory.
 
 use std::fmt;
 
@@ -6,21 +6,21 @@ use crypto::Zeroizing;
 
 use crate::{Result, SidecarError};
 
-/// A decrypted value. It is zeroed when dropped and prints as `…`.
+/// A decrypted secret. It is zeroised on drop, and its `Debug` output is redacted.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(Zeroizing<Vec<u8>>);
 
 impl Secret {
-    /// Returns the bytes.
+    /// Returns the secret's raw bytes.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
 
-    /// Returns the value as text.
+    /// Returns the secret as a string.
     ///
     /// # Errors
-    /// [`SidecarError::Answer`] if it is not UTF-8.
+    /// Returns [`SidecarError::Answer`] if the secret is not valid UTF-8.
     pub fn as_text(&self) -> Result<&str> {
         std::str::from_utf8(&self.0).map_err(|_| SidecarError::answer("the decrypted value is not valid UTF-8"))
     }

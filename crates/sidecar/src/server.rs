@@ -1,5 +1,7 @@
-//! The local REST API for the programs of a clean room. It has no authentication: any process that reaches the port
-//! gets what the clean room gets, so it should listen on the loopback address of a machine without other tenants.
+//! The sidecar's local REST API for the workloads in a clean room.
+//!
+//! The API has no authentication: any process that can reach the port can obtain everything that is released to the
+//! clean room. It should therefore listen only on the loopback address of a machine with no other tenants.
 
 mod data_routes;
 mod managed_identity;
@@ -33,32 +35,32 @@ use crate::{
     data::{self, DataPlace, DataPlaces},
 };
 
-/// Time for pending requests at shutdown. Container runtimes often allow ten seconds in total.
+/// Time allowed for in-flight requests to finish at shutdown. Container runtimes often allow only ten seconds in total.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 
-/// Longest time between two checks of the pin.
+/// Maximum interval between checks of the pinned receipt.
 const PIN_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Delay before evidence and connection are prepared again after an error.
+/// Delay before retrying to obtain evidence and connect to the service after an error.
 const PREPARE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Requests in progress.
+/// Limit on the number of concurrent requests.
 const REQUESTS: Limit = Limit::slots("requests", 256);
 
-/// Time for a request with its body, which is more than the service may take.
+/// Time limit for a request, including reading its body. It exceeds the time that the service is allowed to take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 const METRICS_TYPE: &str = prometheus_text::CONTENT_TYPE;
 
 const TRANSACTION_ID: &str = "x-ms-ccf-transaction-id";
 
-/// Header with the path of the contract, which overrides the settings.
+/// The request header that selects a contract by its API path, overriding the configured contract.
 const PREFIX_HEADER: &str = "x-ms-ccr-governance-api-path-prefix";
 
-/// Serves the API until `stop` completes, and then until the pending requests are answered.
+/// Serves the local API until `stop` completes, then waits for in-flight requests to finish.
 ///
 /// # Errors
-/// Errors of the listener.
+/// Fails if the listener fails.
 pub async fn serve(
     listener: TcpListener,
     room: CleanRoom,
@@ -67,10 +69,10 @@ pub async fn serve(
     serve_with_data(listener, room, None, stop).await
 }
 
-/// Serves the API as [`serve`]. Programs read the encrypted files of a folder decrypted, at `GET /data/{owner}/{name}`.
+/// Like [`serve`], but also serves the encrypted files in `data_folder`, decrypted, at `GET /data/{owner}/{name}`.
 ///
 /// # Errors
-/// Errors of the listener.
+/// Fails if the listener fails.
 pub async fn serve_with_data(
     listener: TcpListener,
     room: CleanRoom,
@@ -86,10 +88,10 @@ pub async fn serve_with_data(
     .await
 }
 
-/// Serves the API as [`serve_with_data`], with encrypted files from several places.
+/// Like [`serve_with_data`], but reads encrypted files from several locations.
 ///
 /// # Errors
-/// Errors of the listener, and [`io::ErrorKind::InvalidInput`] for a place that is none.
+/// Fails if the listener fails, or with [`io::ErrorKind::InvalidInput`] if a location is invalid.
 pub async fn serve_data_from(
     listener: TcpListener,
     room: CleanRoom,
@@ -118,7 +120,8 @@ pub async fn serve_data_from(
     }
 }
 
-/// Prepares evidence and connection before the first request, then renews evidence and pin periodically.
+/// Obtains evidence and connects before the first request, then periodically renews the evidence and the pinned
+/// receipt.
 async fn keep_ready(room: &CleanRoom) {
     while let Err(why) = room.prepare().await {
         tracing::warn!(%why, "not ready; retrying in {PREPARE_INTERVAL:?}");
@@ -126,7 +129,7 @@ async fn keep_ready(room: &CleanRoom) {
     }
     tracing::info!("ready");
     loop {
-        // Renews old evidence here, so that no request waits for it.
+        // Renew expiring evidence in the background, so that no request has to wait for it.
         let _ = room.credentials.proof().await;
         if let Err(why) = room.pin().await {
             tracing::warn!(%why, "failed to update the pinned receipt");
@@ -135,9 +138,9 @@ async fn keep_ready(room: &CleanRoom) {
     }
 }
 
-// Limits and counters.
+// Concurrency limits and metrics.
 
-/// Bounds and counts requests.
+/// Shared state of the middleware that limits concurrent requests and records metrics.
 struct Guard {
     limiter: Limiter,
     metrics: Metrics,
@@ -180,7 +183,7 @@ async fn guard(State(guard): State<Arc<Guard>>, request: Request, next: Next) ->
     response.into_response()
 }
 
-/// Counter of requests by route and status.
+/// Prometheus metrics that count requests by route and status.
 struct Metrics {
     registry: Registry,
     requests: Family<Vec<(&'static str, String)>, Counter>,
@@ -213,30 +216,30 @@ impl Metrics {
 
 // Responses.
 
-/// Result of a route.
+/// The result type of route handlers.
 type Reply = Result<Response, SidecarError>;
 
-/// Returns 200 with a JSON document and the transaction id.
+/// Builds a 200 response with a JSON body and the transaction ID header.
 fn reply(committed: Committed<impl Serialize>) -> Reply {
     Ok(with_transaction(json(&json!(committed.value)), committed.transaction))
 }
 
-/// Returns 200 with a JSON document.
+/// Builds a 200 response with a JSON body.
 fn json(body: &Value) -> Response {
     json_text(StatusCode::OK, body.to_string())
 }
 
-/// Returns 200 with the transaction id and no body.
+/// Builds a 200 response with the transaction ID header and no body.
 fn empty(committed: &Committed<()>) -> Response {
     with_transaction(StatusCode::OK.into_response(), committed.transaction)
 }
 
-/// An error response.
+/// An error response from the sidecar's local API.
 struct Refusal {
     status: StatusCode,
     code: String,
     message: String,
-    /// Whether nothing was sent to the service, so that any request can be repeated.
+    /// Whether the request never reached the service, so that it is always safe to retry.
     is_unsent: bool,
 }
 
@@ -252,7 +255,7 @@ impl Refusal {
 }
 
 impl IntoResponse for Refusal {
-    /// Writes it in the format of the service.
+    /// Serialises the error in the same JSON format that the service uses.
     fn into_response(self) -> Response {
         let mut error = json!({ "code": self.code, "message": self.message });
         if let Some(error) = error.as_object_mut().filter(|_| self.is_unsent) {
@@ -262,7 +265,7 @@ impl IntoResponse for Refusal {
     }
 }
 
-/// Returns an error response in the format of the service.
+/// Builds an error response in the same JSON format that the service uses.
 fn refuse(status: StatusCode, code: &str, message: &str) -> Response {
     Refusal::new(status, code, message).into_response()
 }
@@ -279,8 +282,8 @@ fn with_transaction(mut response: Response, transaction: Option<TxId>) -> Respon
 }
 
 impl From<SidecarError> for Refusal {
-    /// Keeps status, code and message of an error of the service. Errors between sidecar and service become 502, 503, or 504 if the
-    /// service may have carried out the request.
+    /// Passes on the status, code and message of errors from the service. Failures between the sidecar and the service
+    /// become 502 or 503, or 504 if the service may have processed the request.
     fn from(why: SidecarError) -> Self {
         let (status, code) = match &why {
             SidecarError::Service(error) if error.is_outcome_unknown() => {
@@ -331,9 +334,9 @@ fn error_code(why: &ClientError) -> &'static str {
     }
 }
 
-// Parts of requests.
+// Request extractors.
 
-/// The clean room, for the contract of the request.
+/// Extracts the clean room client for the contract that the request selects.
 struct RoomOfRequest(CleanRoom);
 
 impl FromRequestParts<CleanRoom> for RoomOfRequest {
@@ -347,7 +350,7 @@ impl FromRequestParts<CleanRoom> for RoomOfRequest {
     }
 }
 
-/// Query parameters. The error names a missing one.
+/// Extracts query parameters, reporting any missing parameter by name.
 struct Params<T>(T);
 
 impl<T: serde::de::DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Params<T> {
@@ -362,7 +365,7 @@ impl<T: serde::de::DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Par
     }
 }
 
-/// A JSON body, regardless of its content type.
+/// Extracts a JSON request body, regardless of its content type.
 struct Document(Value);
 
 impl<S: Send + Sync> FromRequest<S> for Document {
@@ -385,12 +388,13 @@ impl<S: Send + Sync> FromRequest<S> for Document {
     }
 }
 
-/// Parses JSON in which every number round-trips. A byte order mark is ignored, as by the service.
+/// Parses JSON, rejecting numbers that would not round-trip. A leading byte order mark is ignored, as it is by the
+/// service.
 fn parse(body: &[u8]) -> Result<Value, NotKept> {
     from_kept_json(body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body))
 }
 
-/// Returns the bearer token of a request.
+/// Extracts the bearer token from a request's `Authorization` header.
 fn bearer(headers: &HeaderMap) -> Result<Secret, SidecarError> {
     let token = headers
         .get(header::AUTHORIZATION)

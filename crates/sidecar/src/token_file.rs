@@ -1,7 +1,7 @@
-//! Files with ID tokens, for cloud SDKs that read tokens from a file.
+//! Maintains files that contain ID tokens, for cloud SDKs that read their token from a file.
 //!
-//! This is the only released value that leaves the memory of the process. The file should be on a tmpfs; it is
-//! readable by its owner only, or by a chosen group as well, and is removed at the end.
+//! This is the only released value that leaves the process's memory, so the file should be on a tmpfs. It is readable
+//! only by its owner and, optionally, a chosen group, and it is removed on shutdown.
 
 use std::{
     convert::Infallible,
@@ -18,27 +18,32 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::{CleanRoom, Result, Secret, SidecarError, TokenAlgorithm, TokenOptions, TokenRequest};
 
-/// Lifetime that is requested by default, as by the sidecar of Azure CGS. A token stays valid after a withdrawal of consent, so its
-/// lifetime is short. The lifetime is halved as long as the voted maximum is shorter.
+/// The default token lifetime, matching the Azure CGS sidecar.
+///
+/// It is short because a token remains valid after consent is withdrawn. If the members have voted for a shorter
+/// maximum, the lifetime is halved until it fits.
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(300);
-/// Smallest maximum that the members can set.
+/// The lowest maximum token lifetime that the members can set.
 const MIN_LIFETIME: Duration = Duration::from_secs(60);
-/// Some SDKs read the file only every ten minutes (`azure-identity`), and a token is renewed after half its lifetime.
+/// The shortest token lifetime that works with all SDKs. Some, such as `azure-identity`, reread the file only every ten
+/// minutes, and a token is renewed after half its lifetime.
 const MIN_USEFUL_LIFETIME: Duration = Duration::from_secs(20 * 60);
-/// Delay after the first failure. It doubles for each further one.
+/// Retry delay after the first failure. It doubles after each further failure.
 const MIN_BACKOFF: Duration = Duration::from_secs(2);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
-/// A file that always contains a valid ID token, signed with RS256, which all clouds accept. Set
-/// `AZURE_FEDERATED_TOKEN_FILE` or `AWS_WEB_IDENTITY_TOKEN_FILE` to its path. Dropping this value removes the file.
+/// A file that is kept up to date with a valid ID token. Tokens are signed with RS256, which all clouds accept.
+///
+/// Set `AZURE_FEDERATED_TOKEN_FILE` or `AWS_WEB_IDENTITY_TOKEN_FILE` to the file's path. Dropping this value removes
+/// the file.
 #[derive(Debug)]
 pub struct TokenFile {
     path: PathBuf,
     request: TokenRequest,
-    /// Group that can read the file.
+    /// ID of a Unix group that is allowed to read the file.
     group: Option<u32>,
     lifetime: Duration,
-    /// Digest of the last written token, so that a file with other content is not removed.
+    /// Digest of the last token written, to avoid removing the file if something else has replaced it.
     written: Option<Digest>,
     /// Time of the next renewal.
     due: Instant,
@@ -57,10 +62,10 @@ pub async fn keep_fresh(mut files: Vec<TokenFile>, room: &CleanRoom) -> Infallib
 }
 
 impl TokenFile {
-    /// Creates a token file without writing it.
+    /// Configures a token file without writing it yet.
     ///
     /// # Errors
-    /// [`SidecarError::Input`] for a path that cannot be a file.
+    /// Returns [`SidecarError::Input`] if `path` is a directory or its parent directory does not exist.
     pub fn new(path: impl Into<PathBuf>, request: TokenRequest) -> Result<Self> {
         let path = path.into();
         if path.is_dir() || path.file_name().is_none() {
@@ -80,18 +85,19 @@ impl TokenFile {
         })
     }
 
-    /// Requests tokens with this lifetime instead of five minutes, for SDKs that cache the content of the file. The lifetime is at least
-    /// one minute, and at most the maximum that the members have voted.
+    /// Sets the requested token lifetime, for SDKs that cache the file's contents. The default is five minutes.
+    ///
+    /// The actual lifetime is at least one minute, and at most the maximum that the members have voted for.
     #[must_use]
     pub fn valid_for(mut self, lifetime: Duration) -> Self {
         self.lifetime = lifetime.max(MIN_LIFETIME);
         self
     }
 
-    /// Lets the members of a group read the file, for programs that run as another user.
+    /// Makes the file readable by a Unix group, for workloads that run as a different user.
     ///
     /// # Errors
-    /// [`SidecarError::Input`] if this process cannot give a file in the directory to the group.
+    /// Returns [`SidecarError::Input`] if this process cannot assign a file in that directory to the group.
     pub fn readable_by(mut self, group: u32) -> Result<Self> {
         self.group = Some(group);
         let refused = |why: io::Error| {
@@ -106,13 +112,13 @@ impl TokenFile {
         Ok(self)
     }
 
-    /// Returns the directory of the file.
+    /// Returns the directory that contains the token file.
     #[must_use]
     pub fn directory(&self) -> &Path {
         directory(&self.path)
     }
 
-    /// Writes a new token atomically. An error is logged, and [`keep_fresh`] retries soon.
+    /// Fetches a new token and writes it atomically. Errors are logged, and [`keep_fresh`] retries with backoff.
     pub async fn refresh(&mut self, room: &CleanRoom) {
         let outcome = self.write(room).await;
         let file = self.path.display();
@@ -125,7 +131,7 @@ impl TokenFile {
         self.due = Instant::now() + self.pause(&outcome);
     }
 
-    /// Returns the time until the next renewal: half the lifetime, or the backoff after an error.
+    /// Returns the delay until the next renewal: half the token's lifetime, or the current backoff after an error.
     fn pause(&mut self, outcome: &Result<Duration>) -> Duration {
         match outcome {
             Ok(lifetime) => {
@@ -139,7 +145,7 @@ impl TokenFile {
         }
     }
 
-    /// Writes a new token and returns its lifetime.
+    /// Fetches and writes a new token, and returns its lifetime.
     async fn write(&mut self, room: &CleanRoom) -> Result<Duration> {
         let token = loop {
             let options = TokenOptions::default()
@@ -169,16 +175,16 @@ impl TokenFile {
 
 impl Drop for TokenFile {
     fn drop(&mut self) {
-        // Another process may have taken over the file.
+        // Remove the file only if it still holds our token, since another process may have taken it over.
         let is_ours = |text: &Vec<u8>| Some(sha256(text)) == self.written;
         if self.written.is_some() && fs::read(&self.path).is_ok_and(|text| is_ours(&text)) {
-            // If this fails, the token still expires.
+            // Ignore a failure to remove the file, since the token expires anyway.
             let _ = fs::remove_file(&self.path);
         }
     }
 }
 
-/// Returns whether the service has rejected the requested lifetime.
+/// Returns whether the service rejected the requested token lifetime as too long.
 fn is_too_long(why: &SidecarError) -> bool {
     matches!(why, SidecarError::Service(refusal) if refusal.cause() == Some(RefusalCause::LifetimeTooLong))
 }
@@ -190,7 +196,7 @@ fn directory(path: &Path) -> &Path {
     }
 }
 
-/// Returns the temporary name of a file before it replaces the earlier one.
+/// Returns the temporary path to which a token is written before being renamed into place.
 fn fresh(path: &Path) -> PathBuf {
     let mut name = std::ffi::OsString::from(".");
     name.push(path.file_name().unwrap_or_default());
@@ -198,9 +204,9 @@ fn fresh(path: &Path) -> PathBuf {
     directory(path).join(name)
 }
 
-/// Creates a file for its owner, and for a group if there is one.
+/// Creates a file that only its owner, and `group` if given, can read.
 fn create(fresh: &Path, group: Option<u32>) -> io::Result<File> {
-    // Left by an earlier process with the same id.
+    // Remove any file left behind by a previous process with the same PID.
     match fs::remove_file(fresh) {
         Err(why) if why.kind() != io::ErrorKind::NotFound => return Err(why),
         _ => {}
@@ -213,7 +219,7 @@ fn create(fresh: &Path, group: Option<u32>) -> io::Result<File> {
     if group.is_some() {
         let shared = fchown(&file, None, group).and_then(|()| file.set_permissions(Permissions::from_mode(0o640)));
         if let Err(why) = shared {
-            // The first error explains more.
+            // Ignore a cleanup failure, since the original error is more informative.
             let _ = fs::remove_file(fresh);
             return Err(why);
         }
@@ -226,7 +232,7 @@ fn write(path: &Path, token: &Secret, group: Option<u32>) -> io::Result<()> {
     let mut file = create(&fresh, group)?;
     let written = file.write_all(token.as_bytes()).and_then(|()| fs::rename(&fresh, path));
     if written.is_err() {
-        // The first error explains more.
+        // Ignore a cleanup failure, since the original error is more informative.
         let _ = fs::remove_file(&fresh);
     }
     written

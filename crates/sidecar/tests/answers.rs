@@ -1,4 +1,4 @@
-//! What programs are told if the service does not answer.
+//! Tests the errors that workloads receive from the sidecar when the service does not respond.
 
 #![allow(clippy::unwrap_used, reason = "a panic is the failure report of a test")]
 
@@ -17,7 +17,7 @@ use tokio::{
 
 const EVENTS: &str = "/app/contracts/trial/events";
 
-/// Starts a sidecar for a service.
+/// Starts a sidecar that is connected to the mock `service`, and returns its address.
 async fn sidecar(service: &Server, keys: &Keys) -> SocketAddr {
     let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/attestation/caci/encryption");
     let credentials = Credentials::canned(&data.join("attestation.json")).unwrap();
@@ -29,7 +29,7 @@ async fn sidecar(service: &Server, keys: &Keys) -> SocketAddr {
     address
 }
 
-/// Records an event; returns the status, and the error without its message.
+/// Records an event through the sidecar. Returns the HTTP status and the error object, without its message.
 async fn event(sidecar: SocketAddr, query: &str, body: &str) -> (u16, Value) {
     let length = body.len();
     let request = format!(

@@ -1,4 +1,4 @@
-//! A clean room follows a recovered service, and checks a refused one again.
+//! Tests that a clean room follows a recovered service and rechecks a service that it has blocked.
 
 #![allow(
     clippy::unwrap_used,
@@ -21,9 +21,9 @@ use common::{
 use serde_json::{Value, json};
 use sidecar::{CleanRoom, Credentials, Discovery, Link, SidecarError, Trust};
 
-/// Longer than the first pause after a refusal.
+/// A wait that exceeds the first recheck delay after a service is blocked.
 const PAUSE: Duration = Duration::from_millis(1200);
-/// Host data of a container policy that allows everything, for which no evidence is needed.
+/// Host data of an allow-all container policy, for which discovery requires no evidence.
 const ANY_SOFTWARE: &str = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20";
 
 fn link(url: &str, keys: &Keys, pinned: &Receipt) -> Link {
@@ -43,7 +43,7 @@ async fn refusal(room: &CleanRoom) -> ClientError {
     }
 }
 
-/// Responses without the pinned transaction.
+/// Modifies the mock responses so that the service no longer has the pinned transaction.
 fn without_pinned(mut answers: Answers) -> Answers {
     let invalid = json!({ "error": { "code": "TransactionInvalid", "message": "Invalid" } }).to_string();
     answers.insert(receipt_path("2.5"), ("404 NOT_FOUND", "", invalid));
@@ -103,7 +103,8 @@ async fn a_clean_room_follows_a_recovered_service() {
         "those that the given certificate proves"
     );
 
-    // The next clean room has the old certificate in its settings, and a pin that came through the host.
+    // The next clean room is configured with the old certificate, and receives the pinned receipt through the untrusted
+    // host.
     clean_room(link(&server.url, &keys, &pinned).with_witnesses(witnesses))
         .members()
         .await
@@ -117,7 +118,7 @@ async fn a_clean_room_follows_a_recovered_service() {
     ));
 }
 
-/// Only the question whether it lives is answered at first, as while the nodes are busy.
+/// At first, the original service responds only to the liveness check, as it would while its nodes are busy.
 #[tokio::test]
 async fn a_clean_room_stays_with_a_service_that_lives_beside_its_recovered_copy() {
     let keys = Keys::generate();
@@ -139,7 +140,7 @@ async fn a_clean_room_stays_with_a_service_that_lives_beside_its_recovered_copy(
     room.members().await.unwrap();
 }
 
-/// The discovery endpoint proves the software of the service, not that it is the same service.
+/// The discovery endpoint attests only the service's software, not that it is the same service as before.
 #[tokio::test]
 async fn a_discovered_certificate_needs_the_members_after_a_recovery() {
     let keys = Keys::generate();

@@ -1,4 +1,4 @@
-//! Evidence that requests share until it is renewed: after a time, or after the service has rejected it.
+//! Caches attestation evidence across requests, and renews it periodically or after the service rejects it.
 
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},
@@ -13,30 +13,30 @@ use serde_json::Value;
 use super::BodyFields;
 use crate::{Result, evidence};
 
-/// Age at which evidence is renewed, because the firmware or its certificates may have been updated.
+/// Age at which evidence is renewed, in case the firmware or its certificates have been updated.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(60 * 60);
-/// Delay before evidence is renewed again after a failure, a rejection, or a failed verification.
+/// Minimum delay before renewing the evidence again after a failed renewal, a rejection or a failed verification.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Evidence that is shared by many requests and renewed periodically.
 pub(super) struct CachedEvidence {
     source: Box<dyn Source>,
     cached: Mutex<Option<Cached>>,
-    /// Held by the task that renews the evidence.
+    /// Held by the task that is renewing the evidence, so that only one renewal runs at a time.
     renewing: tokio::sync::Mutex<()>,
 }
 
 #[derive(Clone)]
 struct Cached {
     members: BodyFields,
-    /// Time of the next renewal.
+    /// Time of the next scheduled renewal.
     renew_at: Instant,
-    /// Time from which a rejection triggers a renewal.
+    /// Earliest time at which a rejection by the service can trigger a renewal.
     replaceable_at: Instant,
 }
 
 impl CachedEvidence {
-    /// Creates an empty cache without using the source.
+    /// Creates an empty cache. The source is not queried until evidence is needed.
     pub(super) fn new(source: impl Source + 'static) -> Self {
         Self {
             source: Box::new(source),
@@ -45,7 +45,7 @@ impl CachedEvidence {
         }
     }
 
-    /// Returns evidence that binds a public key. If the renewal fails, the old evidence stays in use.
+    /// Returns evidence that binds the public key, renewing it if due. If renewal fails, the old evidence stays in use.
     pub(super) async fn current(&self, public_pem: &str) -> Result<BodyFields> {
         let Some(cached) = self.cached() else {
             let _renewing = self.renewing.lock().await;
@@ -58,12 +58,12 @@ impl CachedEvidence {
             Ok(_renewing) if Instant::now() >= cached.renew_at => {
                 Ok(self.replace(public_pem).await.unwrap_or(cached.members))
             }
-            // It is not due, or another task is renewing it.
+            // Use the cached evidence if renewal is not due or another task is already renewing it.
             _ => Ok(cached.members),
         }
     }
 
-    /// Returns newer evidence after a rejection, at most once per [`RETRY_INTERVAL`].
+    /// Renews the evidence after the service has rejected it, at most once per [`RETRY_INTERVAL`].
     pub(super) async fn after_rejection(&self, public_pem: &str) -> Option<BodyFields> {
         let _renewing = self.renewing.lock().await;
         let cached = self.cached()?;
@@ -74,7 +74,7 @@ impl CachedEvidence {
         }
     }
 
-    /// Returns evidence that also binds a nonce of the service (D28), for a single request.
+    /// Obtains single-use evidence that also binds a nonce from the service (D28).
     pub(super) async fn fresh(&self, public_pem: &str, nonce: &[u8; 32]) -> Result<BodyFields> {
         let evidence = evidence::obtain(&*self.source, public_pem, Some(nonce)).await?;
         let mut members = body_fields(&*evidence);
@@ -132,8 +132,8 @@ fn body_fields(evidence: &dyn ParsedEvidence) -> BodyFields {
     ])
 }
 
-/// Returns whether the evidence verifies as the service would verify it. Logs the claims that a policy needs, or the
-/// failed check.
+/// Verifies the evidence locally, as the service would. Logs the claims that a policy needs or, on failure, the check
+/// that failed.
 fn verifies(evidence: &dyn ParsedEvidence, public_pem: &str) -> bool {
     let proven = match evidence.verify(&mut Verifier::new(0), &mut Trail::new()) {
         Ok(proven) => proven,
@@ -172,14 +172,14 @@ mod tests {
 
     use super::*;
 
-    /// A source whose evidence changes or is missing.
+    /// A mock evidence source whose firmware version can change or be broken.
     #[derive(Clone, Default)]
     struct Machine {
         firmware: Arc<AtomicU8>,
         asked: Arc<AtomicUsize>,
     }
 
-    /// Firmware version without evidence.
+    /// A firmware version for which the mock fails to produce evidence.
     const BROKEN: u8 = 0xff;
 
     impl Source for Machine {
@@ -205,7 +205,6 @@ mod tests {
         &members["attestation"]["measurement"]
     }
 
-    /// Simulates the passage of time.
     fn age(evidence: &CachedEvidence, time: Duration) {
         let mut cached = evidence.lock();
         let cached = cached.as_mut().unwrap();

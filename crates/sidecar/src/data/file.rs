@@ -1,4 +1,4 @@
-//! Where encrypted files are: in a folder, or at a web address.
+//! Locates encrypted files in local directories or at HTTP URLs.
 
 use std::{
     fmt,
@@ -15,42 +15,43 @@ use super::{
 };
 use crate::{Result, SidecarError};
 
-/// What data are read from.
+/// A seekable source of encrypted data.
 pub(super) trait ReadSeek: Read + Seek + Send + fmt::Debug {}
 
 impl<T: Read + Seek + Send + fmt::Debug> ReadSeek for T {}
 
-/// A place with encrypted files, for [`crate::serve_data_from`].
+/// A location that holds encrypted files, for [`crate::serve_data_from`].
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub enum DataPlace {
-    /// A folder of this machine.
+    /// A local directory.
     Folder(PathBuf),
-    /// An http or https address, below which the files are. If it contains `{file}`, the name of the file replaces that; otherwise
-    /// the name follows the path, before a query.
+    /// An HTTP or HTTPS base URL. If it contains `{file}`, the file name replaces that placeholder. Otherwise, the file
+    /// name is appended to the path, before any query string.
     Url(String),
 }
 
 impl DataPlace {
-    /// Returns a web address, if it is one.
+    /// Validates `url` and returns it as a data location.
     ///
     /// # Errors
-    /// [`SidecarError::Input`], without the query of the address, which can have a token.
+    /// Returns [`SidecarError::Input`] if the URL is invalid. The message omits the query string, which may contain a
+    /// token.
     pub fn at(url: &str) -> Result<Self> {
         parse(url).map(|_| Self::Url(url.to_owned()))
     }
 }
 
-/// An encrypted file.
+/// A local or remote encrypted file.
 #[derive(Debug, Clone)]
 pub(crate) enum EncryptedFile {
-    /// A file, or a pipe.
+    /// A local file or pipe.
     Local(PathBuf),
     Remote(RemoteFile),
 }
 
 impl EncryptedFile {
-    /// Returns its length in bytes, if it has one.
+    /// Returns the file's length in bytes, or `None` if it is unknown, as for a pipe.
     pub(super) fn length(&self) -> io::Result<Option<u64>> {
         match self {
             Self::Local(path) => {
@@ -61,7 +62,7 @@ impl EncryptedFile {
         }
     }
 
-    /// Returns whether any part of it can be read.
+    /// Returns whether the file supports random access.
     pub(super) fn can_seek(&self) -> bool {
         match self {
             Self::Local(path) => path.is_file(),
@@ -69,7 +70,7 @@ impl EncryptedFile {
         }
     }
 
-    /// Opens it. If it is not needed beyond a byte, no more is fetched from another machine.
+    /// Opens the file for reading. If `end` is given, a remote file is fetched only up to that offset.
     pub(super) fn open(&self, end: Option<u64>) -> io::Result<Box<dyn ReadSeek>> {
         Ok(match self {
             Self::Local(path) => Box::new(File::open(path)?),
@@ -77,7 +78,7 @@ impl EncryptedFile {
         })
     }
 
-    /// Returns its name without the end `.age`.
+    /// Returns the file name without its `.age` extension.
     pub(super) fn stem(&self) -> Option<&str> {
         let name = match self {
             Self::Local(path) => path.file_name()?.to_str()?,
@@ -91,17 +92,18 @@ impl fmt::Display for EncryptedFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Local(path) => write!(f, "{}", path.display()),
-            // Its address can have a token.
+            // Show only the name, because the URL may contain a token.
             Self::Remote(file) => f.write_str(file.name()),
         }
     }
 }
 
-/// The files that data can be in, of which the key opens one.
+/// The candidate files for a data name. The data key determines which one is used.
 #[derive(Debug)]
 pub(crate) struct FoundFiles {
     pub(super) files: Vec<EncryptedFile>,
-    /// Whether the first one has exactly the name of the data. Then it is the one, if the key opens it.
+    /// Whether the first file's name matches the data name exactly. If so, and the key decrypts it, the other
+    /// candidates are ignored.
     pub(super) has_exact: bool,
 }
 
@@ -114,7 +116,7 @@ impl From<EncryptedFile> for FoundFiles {
     }
 }
 
-/// The places of a sidecar, in the order in which files are looked for.
+/// The sidecar's data locations, in search order.
 #[derive(Debug, Default)]
 pub(crate) struct DataPlaces {
     folders: Vec<PathBuf>,
@@ -133,7 +135,7 @@ impl DataPlaces {
         Ok(this)
     }
 
-    /// Finds the files that data with a name can be in.
+    /// Finds the candidate files for the data called `name`.
     pub(crate) fn find(&self, name: &str) -> Result<FoundFiles> {
         // The name is empty if the workload gave neither OWNER/NAME nor a secret ID.
         if name.is_empty() {
@@ -155,7 +157,7 @@ impl DataPlaces {
         Err(self.missing(&format!("{name}.age or {name}.*.age")))
     }
 
-    /// Returns a file by its path below one of the places.
+    /// Returns the file at a relative path within one of the data locations.
     pub(crate) fn file(&self, path: &str) -> Result<EncryptedFile> {
         if !is_below(path) {
             let message = format!("{path:?} is not a valid file path within the data directory.");
@@ -187,7 +189,7 @@ impl DataPlaces {
     }
 }
 
-/// Finds the encrypted files of a name in a folder, with any ends before `.age`.
+/// Finds the encrypted files for `name` in a directory, allowing any extensions before `.age`.
 fn find_in(folder: &Path, name: &str) -> io::Result<FoundFiles> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder)? {
@@ -205,7 +207,7 @@ fn find_in(folder: &Path, name: &str) -> io::Result<FoundFiles> {
     })
 }
 
-/// Returns whether a path leads to a file below a folder.
+/// Returns whether `path` is a plain relative path that cannot escape its base directory.
 fn is_below(path: &str) -> bool {
     let is_plain = |component: Component<'_>| matches!(component, Component::Normal(_));
     !path.is_empty() && Path::new(path).components().all(is_plain)

@@ -1,4 +1,4 @@
-//! Whether a file is of the version that its owner has granted.
+//! Checks that an encrypted file is a version that its owner has granted.
 
 use crypto::dataset::{DataLabel, GrantedFiles, TableGrant, TableMismatch, is_file_of};
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
@@ -6,7 +6,8 @@ use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 use super::EncryptedFile;
 use crate::{Result, SidecarError};
 
-/// Checks the label of a file. That a file is the only granted one is checked piece by piece, while it is read.
+/// Checks a file's label against the grant. A grant for one exact version is instead verified chunk by chunk, as the
+/// file is read.
 pub(super) fn check(files: &GrantedFiles, label: Option<&[u8]>, file: &EncryptedFile) -> Result<()> {
     let label = label.and_then(DataLabel::from_bytes);
     match files {
@@ -40,7 +41,7 @@ fn check_table(grant: &TableGrant, label: Option<DataLabel>, file: &EncryptedFil
 }
 
 fn check_since(first: &DataLabel, is_asked: bool, label: Option<DataLabel>, file: &EncryptedFile) -> Result<()> {
-    // This grant does not say which contract it is for, so the file could belong to any.
+    // This grant is not bound to a contract, so it cannot vouch for a file that was encrypted for one.
     if label.as_ref().is_some_and(|label| label.contract.is_some()) {
         let message = format!(
             "{file} was encrypted for a specific contract, but the grant is not bound to a contract. The owner must \
@@ -55,7 +56,8 @@ fn check_since(first: &DataLabel, is_asked: bool, label: Option<DataLabel>, file
     {
         return Ok(());
     }
-    // A key for many files: one that a program has named itself has to have this name.
+    // One key can cover many files. Unless the owner restricted the grant to one name, accept a file that the workload
+    // requested under another name, provided that any label matches that name.
     let is_other = stem.is_some_and(|stem| !is_file_of(stem, &first.name));
     let is_as_named = label.as_ref().is_none_or(|label| Some(label.name.as_str()) == stem);
     if !is_asked && is_other && is_as_named {
@@ -75,7 +77,7 @@ fn check_since(first: &DataLabel, is_asked: bool, label: Option<DataLabel>, file
     Err(SidecarError::input("DataExchanged", message))
 }
 
-/// Returns the time of a number, in UTC.
+/// Formats a label's version number, which is a Unix time in milliseconds, as RFC 3339 in UTC.
 fn date(number: u64) -> String {
     let seconds = i64::try_from(number / 1000).unwrap_or(i64::MAX);
     let time = OffsetDateTime::from_unix_timestamp(seconds).ok();
@@ -87,7 +89,7 @@ fn date(number: u64) -> String {
 mod tests {
     use super::*;
 
-    /// Whether a file with a label is taken for `adults` from number 10 on.
+    /// Returns whether a grant for `adults` from version 10 onwards accepts a file with the given name and label.
     fn takes(is_asked: bool, file: &str, found: Option<DataLabel>) -> bool {
         let first = DataLabel::new("adults", 10);
         let bytes = found.map(|label| label.to_bytes());

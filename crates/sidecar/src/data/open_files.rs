@@ -1,4 +1,4 @@
-//! Files that a program reads in parts: opened once, with one release of their key.
+//! Caches open files that a workload reads in ranges, so that each needs only one key release.
 
 use std::{
     collections::HashMap,
@@ -11,25 +11,26 @@ use tokio::sync::OnceCell;
 use super::OpenedFile;
 use crate::Result;
 
-/// Time after the last use for which a file stays open.
+/// How long a file stays open after its last use.
 const IDLE: Duration = Duration::from_secs(600);
 
-/// Open files. The one that was not used for longest makes place for another.
+/// Maximum number of open files. At the limit, the least recently used file is evicted.
 const MAX_FILES: usize = 256;
 
-/// The open files, by what a program calls them.
+/// The open files, keyed by the name under which the workload requested them.
 #[derive(Debug, Default)]
 pub(crate) struct KeptFiles(Mutex<HashMap<String, KeptFile>>);
 
 #[derive(Debug)]
 struct KeptFile {
-    /// `None` for a file that can be read from its start only.
+    /// The file, once opened. The inner value is `None` if the file is not seekable.
     opened: Arc<OnceCell<Option<OpenedFile>>>,
     used: Instant,
 }
 
 impl KeptFiles {
-    /// Returns an open file, or opens it once for all who ask for it meanwhile. `None` if it can be read from its start only.
+    /// Returns the cached file, or opens it once on behalf of all concurrent callers. Returns `None` if the file is not
+    /// seekable.
     pub(crate) async fn get(
         &self,
         id: &str,
@@ -39,7 +40,7 @@ impl KeptFiles {
         opened.get_or_try_init(|| open()).await.cloned()
     }
 
-    /// Forgets a file.
+    /// Removes a file from the cache.
     pub(crate) fn close(&self, id: &str) {
         self.lock().remove(id);
     }

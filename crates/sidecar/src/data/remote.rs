@@ -1,4 +1,4 @@
-//! Encrypted files at a web address, which are fetched while they are read.
+//! Streams encrypted files from HTTP storage.
 
 use std::{
     fmt,
@@ -19,17 +19,18 @@ use tokio::runtime::Handle;
 use crate::{Result, SidecarError};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time for the next bytes.
+/// Maximum time to wait for more bytes of a response.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_REDIRECTS: usize = 5;
-/// Attempts to go on after a lost connection, without a byte in between.
+/// Maximum number of consecutive attempts to resume after a lost connection without receiving any data.
 const MAX_RETRIES: u32 = 4;
 const FIRST_PAUSE: Duration = Duration::from_millis(200);
-/// Place of the file's name in an address.
+/// The placeholder for the file name in a data URL.
 const PLACE: &str = "{file}";
-/// Ends of files that are looked for, since a web address gives no list: those of `cgs data encrypt` and usual tables.
+/// The extensions to try before `.age`, since HTTP storage cannot be listed. They cover the output of
+/// `cgs data encrypt` and common table formats.
 const ENDS: [&str; 6] = ["", ".tar", ".csv", ".parquet", ".json", ".csv.gz"];
-/// Characters that stay as they are in the path of a file.
+/// The characters to percent-encode in a file path: all except unreserved characters and `/`.
 const IN_PATH: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'.')
@@ -37,7 +38,7 @@ const IN_PATH: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'~')
     .remove(b'/');
 
-/// A web address with files below it.
+/// A base URL under which encrypted files are stored.
 #[derive(Debug)]
 pub(super) struct RemoteFolder {
     client: Client,
@@ -54,7 +55,7 @@ impl RemoteFolder {
         })
     }
 
-    /// Returns the file of a name, with one of the usual ends. It blocks.
+    /// Looks for the file for `name`, trying each common extension. Blocks the current thread.
     pub(super) fn find(&self, name: &str) -> Result<Option<RemoteFile>> {
         if name.is_empty() {
             return Ok(None);
@@ -64,14 +65,15 @@ impl RemoteFolder {
             match self.file(&format!("{name}{end}.age")) {
                 Ok(None) => {}
                 Ok(Some(file)) => return Ok(Some(file)),
-                // Some stores refuse files that do not exist.
+                // Keep trying other extensions, since some storage services deny access to missing files instead of
+                // returning 404.
                 Err(why) => refused = refused.or(Some(why)),
             }
         }
         refused.map_or(Ok(None), Err)
     }
 
-    /// Returns a file by its path, if it exists. It blocks.
+    /// Returns the file at `path`, if it exists. Blocks the current thread.
     pub(super) fn file(&self, path: &str) -> Result<Option<RemoteFile>> {
         let file = RemoteFile {
             target: Arc::new(Target {
@@ -87,7 +89,7 @@ impl RemoteFolder {
     }
 }
 
-/// Parses the address of a place.
+/// Parses and validates a data URL.
 pub(super) fn parse(url: &str) -> Result<Url> {
     let parsed = Url::parse(&url.replace(PLACE, "file")).map_err(|why| invalid(url, &why.to_string()))?;
     if matches!(parsed.scheme(), "https" | "http") {
@@ -97,13 +99,13 @@ pub(super) fn parse(url: &str) -> Result<Url> {
 }
 
 fn invalid(url: &str, why: &str) -> SidecarError {
-    // The query can have a token.
+    // Truncate the URL, because its query string may contain a token.
     let start = url.split(['?', '@']).next().unwrap_or_default();
     let message = format!("Invalid data URL {start:?}: {why}. Use a URL such as https://storage.example/claims.");
     SidecarError::input("DataUrlInvalid", message)
 }
 
-/// Returns the address of a file.
+/// Builds the URL of the file at `path`.
 fn address(url: &str, path: &str) -> String {
     let path = utf8_percent_encode(path, IN_PATH).to_string();
     if url.contains(PLACE) {
@@ -125,7 +127,7 @@ fn client(is_secure: bool) -> Result<Client, String> {
     net::proxy::client_builder()
         .tls_backend_preconfigured(tls)
         .default_headers(headers)
-        // The files prove themselves, so stores may send their clients on.
+        // Redirects are safe to follow, because the files are cryptographically authenticated.
         .redirect(Policy::limited(MAX_REDIRECTS))
         .https_only(is_secure)
         .proxy(net::proxy::for_any_server())
@@ -135,13 +137,13 @@ fn client(is_secure: bool) -> Result<Client, String> {
         .map_err(|why| why.to_string())
 }
 
-/// A file, as it was when it was found.
+/// A remote file, with the metadata observed when it was found.
 #[derive(Debug, Clone)]
 pub(crate) struct RemoteFile {
     target: Arc<Target>,
     length: Option<u64>,
     has_ranges: bool,
-    /// Strong tag of its version, if the server gives one.
+    /// The file's strong ETag, if the server supplied one.
     tag: Option<HeaderValue>,
 }
 
@@ -152,7 +154,7 @@ struct Target {
 }
 
 impl fmt::Debug for Target {
-    /// Omits the address, which can have a token.
+    /// Omits the URL, which may contain a token.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name)
     }
@@ -171,7 +173,7 @@ impl RemoteFile {
         self.has_ranges
     }
 
-    /// Begins to read it, with no more than is needed up to a byte.
+    /// Returns a reader for the file. If `end` is given, bytes beyond it are not requested.
     pub(super) fn open(&self, end: Option<u64>) -> RemoteReader {
         RemoteReader {
             file: self.clone(),
@@ -183,7 +185,8 @@ impl RemoteFile {
         }
     }
 
-    /// Asks for the first byte, whose answer shows the length and whether parts can be read.
+    /// Requests the first byte, to learn whether the file exists, its length and whether the server supports range
+    /// requests.
     async fn found(mut self) -> Result<Option<Self>> {
         let response = self.get(0, Some(1)).await.map_err(|why| self.unreachable(&why))?;
         let status = response.status();
@@ -215,7 +218,7 @@ impl RemoteFile {
         }
     }
 
-    /// Requests the file from a byte on.
+    /// Sends a range request starting at offset `from`.
     async fn get(&self, from: u64, end: Option<u64>) -> Result<Response, String> {
         let last = end.map_or_else(String::new, |end| end.saturating_sub(1).to_string());
         let mut request = self
@@ -226,12 +229,12 @@ impl RemoteFile {
         if let Some(tag) = &self.tag {
             request = request.header(IF_MATCH, tag);
         }
-        // The error's own text has the address.
+        // Report only the root cause, because the full error message contains the URL.
         request.send().await.map_err(|why| net::proxy::root_cause(&why))
     }
 }
 
-/// Why a file could not be fetched now: the cause of an [`io::Error`].
+/// A transient failure to fetch a file, carried as the source of an [`io::Error`].
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct Unreachable(String);
@@ -240,12 +243,13 @@ fn unreachable(why: impl Into<String>) -> io::Error {
     io::Error::other(Unreachable(why.into()))
 }
 
-/// Returns the length of a file from the header of one part of it.
+/// Parses a file's total length from a `Content-Range` header.
 fn whole_length(range: &HeaderValue) -> Option<u64> {
     range.to_str().ok()?.rsplit_once('/')?.1.parse().ok()
 }
 
-/// Reads a remote file. It must be used on a thread that may block, and continues after a lost connection.
+/// A blocking reader for a remote file, which resumes after a lost connection. It must be used on a thread that is
+/// allowed to block.
 #[derive(Debug)]
 pub(super) struct RemoteReader {
     file: RemoteFile,
@@ -257,7 +261,7 @@ pub(super) struct RemoteReader {
 }
 
 impl RemoteReader {
-    /// Returns the next bytes; none at the end of the present response.
+    /// Returns the next chunk of bytes, which is empty at the end of the current response.
     async fn next(&mut self) -> io::Result<Bytes> {
         let body = match &mut self.body {
             Some(body) => body,
@@ -274,7 +278,7 @@ impl RemoteReader {
             .unwrap_or_default())
     }
 
-    /// Refuses another part than the requested one, and another version of the file.
+    /// Rejects a response that contains the wrong byte range or a different version of the file.
     fn check(&self, response: &Response) -> io::Result<()> {
         let invalid = |why: String| Err(io::Error::new(io::ErrorKind::InvalidData, why));
         let range = response.headers().get(CONTENT_RANGE);
@@ -310,7 +314,7 @@ impl Read for RemoteReader {
                     break;
                 }
                 Ok(_) if self.file.length.is_none() => return Ok(0),
-                // The end of the requested part, or of a lost connection.
+                // The response ended, either at the end of the requested range or because the connection was lost.
                 Ok(_) => unreachable("the server ended the transfer early"),
                 Err(why) => why,
             };
@@ -359,7 +363,8 @@ mod tests {
 
     use super::*;
 
-    /// Serves one request with this status line and headers. Returns the server's URL, and the request head that it receives.
+    /// Serves one request with the given status line and headers. Returns the server's URL and a handle that yields the
+    /// request head it received.
     fn serve_once(response: String) -> (String, JoinHandle<String>) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());

@@ -43,7 +43,7 @@ fn a_key_is_the_file_or_its_base64() {
     }
 }
 
-/// A store with files of one key.
+/// A temporary directory of files that are all encrypted to one key.
 struct Store {
     folder: TempDir,
     key: Identity,
@@ -57,7 +57,7 @@ impl Store {
         }
     }
 
-    /// Encrypts data as `cgs data encrypt` does.
+    /// Encrypts `data` into the directory, as `cgs data encrypt` does.
     fn put(&self, name: &str, number: u64, data: &[u8]) -> PathBuf {
         let label = DataLabel::new(name, number);
         let mut file = Encryptor::labelled(&[self.key.recipient()], &label.to_bytes(), Vec::new()).unwrap();
@@ -67,7 +67,7 @@ impl Store {
         path
     }
 
-    /// Returns the secret of a grant.
+    /// Returns the secret value that grants access to `files`.
     fn grant(&self, files: &GrantedFiles) -> String {
         DataGrant::write(&self.key.to_key_file().unwrap(), files).to_string()
     }
@@ -87,7 +87,7 @@ async fn read(secret: &str, files: &[&Path]) -> Result<Vec<u8>> {
     Ok(whole)
 }
 
-/// Returns the code of an error for programs.
+/// Returns the machine-readable code of an input error, or an empty string otherwise.
 fn code<T>(outcome: Result<T>) -> &'static str {
     match outcome {
         Err(SidecarError::Input { code, .. }) => code,
@@ -109,7 +109,7 @@ async fn a_granted_version_is_opened_and_no_other_file() {
     for secret in [&only, &since, &store.grant(&GrantedFiles::Any)] {
         assert_eq!(read(secret, &[&adults]).await.unwrap(), b"adults");
     }
-    // Who stores them exchanges the two.
+    // The storage provider swaps the two files.
     let away = store.folder.path().join("away");
     fs::rename(&adults, &away).unwrap();
     fs::rename(&children, &adults).unwrap();
@@ -156,10 +156,12 @@ async fn the_key_tells_apart_files_of_two_parties_with_one_name() {
     assert!(why.to_string().contains("?file="), "{why}");
 }
 
-// Files at a web address.
+// Files in HTTP storage.
 
-/// A web server as stores have them: parts by `Range` with 206 and `Content-Range`, tags, and 412 for `If-Match` with another one (RFC
-/// 9110 sections 13.1.1 and 14). It can end each transfer early, or know no parts, which is optional.
+/// A mock storage server. It supports `Range` requests with 206 and `Content-Range`, ETags, and 412 for a mismatched
+/// `If-Match` (RFC 9110, sections 13.1.1 and 14).
+///
+/// It can be configured to cut each transfer short, or to ignore ranges, which servers are allowed to do.
 #[derive(Default)]
 struct Shop {
     folder: PathBuf,
@@ -199,7 +201,7 @@ async fn serve(State(shop): State<Arc<Shop>>, request: Request) -> Response {
     answer.insert(header::CONTENT_LENGTH, part.len().into());
     let body = if shop.ends_early.load(Relaxed) && part.len() > 100_000 {
         let pieces = futures_util::stream::iter([Ok(part.slice(..100_000)), Err(std::io::Error::other("lost"))]);
-        // What was sent before has to arrive.
+        // Delay the simulated failure, so that the bytes already sent reach the client.
         Body::from_stream(pieces.then(async |piece| {
             tokio::time::sleep(Duration::from_millis(u64::from(piece.is_err()) * 10)).await;
             piece
@@ -250,7 +252,7 @@ async fn data_from_a_web_address_are_read_in_parts() {
         assert_eq!(parts.await.unwrap(), data[700_000..700_010]);
     }
     assert!(shop.requests.load(Relaxed) < 60, "{}", shop.requests.load(Relaxed));
-    // Another file under the same address is no continuation.
+    // If the file at the URL is replaced, reading must fail rather than continue from the new file.
     shop.ends_early.store(false, Relaxed);
     let opened = open(&secret, find("claims").await.unwrap()).await.unwrap();
     store.put("claims.tar", 2, &data);

@@ -1,4 +1,5 @@
-//! The identity of the service: its certificate, and the members who can testify that a recovered service continues it.
+//! Tracks the service's identity: its certificate, and the members who can vouch that a recovered service is its
+//! successor.
 
 use client::{
     ClientError, Service, SignedWitnesses, Witnesses,
@@ -9,29 +10,30 @@ use crypto::Certificate;
 use super::{Link, PinnedSource, Trust};
 use crate::Result;
 
-/// The identity of the service, as far as it is known.
+/// The clean room's current knowledge of the service's identity.
 #[derive(Debug, Default)]
 pub(super) struct Identity {
-    /// Certificate with which the service was opened last. It differs from the given one after a recovery.
+    /// The certificate used for the last successful connection. After a recovery, it differs from the configured
+    /// certificate.
     certificate: Option<Certificate>,
-    /// Members of the service with this certificate.
+    /// The members of the service that has this certificate.
     witnesses: Option<Witnesses>,
-    /// The members of the service with the given certificate, signed by it, for the next clean room.
+    /// The member list signed by the service with the configured certificate, to pass on to the next clean room.
     signed: Option<SignedWitnesses>,
-    /// Whether the service has shown another certificate since.
+    /// Whether the service has since presented a different certificate.
     is_outdated: bool,
 }
 
-/// A certificate for the next connection.
+/// The service certificate to trust for the next connection.
 #[derive(Debug, Clone)]
 pub(super) struct Anchor {
     pub(super) certificate: Certificate,
-    /// Members of the service, if they are known.
+    /// The service's members, if known.
     witnesses: Option<Witnesses>,
 }
 
 impl Identity {
-    /// Records that the service with this certificate continues the pin.
+    /// Adopts `anchor` as the service identity, once its history has been checked against the pinned receipt.
     pub(super) fn confirm(&mut self, anchor: Anchor) {
         self.certificate = Some(anchor.certificate);
         self.witnesses = anchor.witnesses;
@@ -40,8 +42,10 @@ impl Identity {
 }
 
 impl Link {
-    /// Takes the members of the service from an earlier clean room, which [`Self::witnesses`] has returned there. They let
-    /// this one recognise the service after a recovery. They are not used unless the given certificate proves them.
+    /// Sets the signed member list that a previous clean room obtained from [`Self::witnesses`].
+    ///
+    /// The list lets this clean room recognise the service after a recovery. It is ignored unless it verifies against
+    /// the configured certificate.
     #[must_use]
     pub fn with_witnesses(self, signed: SignedWitnesses) -> Self {
         let Trust::Certificate(service) = self.trust() else {
@@ -63,7 +67,7 @@ impl Link {
         self
     }
 
-    /// Returns the members of the service, signed by it, for the next clean room; `None` if they are not known.
+    /// Returns the service-signed member list to pass on to the next clean room, or `None` if it is not known.
     #[must_use]
     pub fn witnesses(&self) -> Option<SignedWitnesses> {
         self.source().state().identity.signed.clone()
@@ -71,8 +75,8 @@ impl Link {
 }
 
 impl PinnedSource {
-    /// Returns the certificate of the service: the given or discovered one, or after a recovery that of the service which
-    /// continues it.
+    /// Returns the service certificate to trust: the configured or discovered certificate or, after a recovery, the
+    /// successor's certificate.
     pub(super) async fn anchor(&self) -> Result<Anchor> {
         let (known, witnesses, is_outdated) = {
             let state = self.state();
@@ -119,8 +123,10 @@ impl PinnedSource {
         }
     }
 
-    /// Finds the recovered service that continues the known one. Returns the known one if that still answers at another address:
-    /// a recovered copy would be a second service.
+    /// Finds the recovered service that succeeds the `known` service.
+    ///
+    /// Returns `known` instead if that service still responds at any URL, because the recovered copy would then be a
+    /// second, competing service.
     async fn successor(&self, known: Anchor) -> Result<Anchor> {
         let configured = std::iter::once(&self.url).chain(&self.others);
         let urls: Vec<String> = configured.chain(&self.state().addresses).cloned().collect();
@@ -150,16 +156,17 @@ impl PinnedSource {
         })
     }
 
-    /// Marks the certificate as outdated after the service has shown another one. Returns whether a new one can be found.
+    /// Marks the certificate as outdated after the service has presented a different certificate. Returns whether a
+    /// replacement can be obtained, through discovery or the known members.
     pub(super) fn mark_outdated(&self) -> bool {
         let mut state = self.state();
         state.identity.is_outdated = matches!(self.trust, Trust::Discovery(_)) || state.identity.witnesses.is_some();
         state.identity.is_outdated
     }
 
-    /// Reads the members and the addresses of the service. If that fails, the earlier ones stay.
+    /// Refreshes the service's member list and node URLs. On failure, the previous values are kept.
     pub(super) async fn renew_identity(&self, service: &Service) {
-        // The connection keeps the addresses.
+        // The result of `addresses` is unused, because the connection stores the URLs itself.
         let (signed, witnesses, _) = tokio::join!(
             SignedWitnesses::of(service),
             Witnesses::of(service),

@@ -1,6 +1,7 @@
-//! Budgets of the contract, which a program charges before it computes, and the analyses that the owners of the data have approved.
+//! Contract budgets, which a workload charges before computing, and the analyses that the data owners have approved.
 //!
-//! The service counts. The program adds the noise that an amount stands for, and gives out one result for each charge.
+//! The service only does the accounting. The workload must add the noise that corresponds to the charged amount, and
+//! release only one result per charge.
 
 use std::collections::BTreeMap;
 
@@ -11,59 +12,61 @@ use serde_json::{Map, Value, json};
 use super::{parse, since_1970};
 use crate::{CleanRoom, Committed, Result, path::segment};
 
-/// Answer to a charge. Amounts are thousandths, by the names of budgets.
+/// The response to a budget charge. Amounts are in thousandths, keyed by budget name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Charged {
-    /// What is left of the charged budgets.
+    /// The remaining amount of each charged budget.
     pub left: BTreeMap<String, u64>,
-    /// The same exactly, for budgets for which thousandths are too coarse: `0.000009`.
+    /// The exact remaining amounts, such as `0.000009`, for budgets where thousandths are too coarse.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub exact_left: BTreeMap<String, String>,
-    /// Sentences about budgets of which the share is spent that the terms name.
+    /// Warnings about budgets whose spending has reached the threshold set in the terms.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
-    /// The transaction that has counted the charge.
+    /// ID of the transaction that recorded the charge.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub transaction_id: Option<String>,
-    /// Whether an earlier request with the id of the program was counted, and this one was not. Its answer may have been used, so only the
-    /// result that was kept for it may be given out.
+    /// Whether a previous request with the same workload-supplied ID was charged, so that this request was not.
+    ///
+    /// The previous response may already have been used, so the workload may release only the result that it stored for
+    /// that request.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub repeated: bool,
 }
 
-/// A charged run of an approved analysis.
+/// A run of an approved analysis, for which the budgets have been charged.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct AnalysisRun {
-    /// What was approved.
+    /// The approved analysis.
     pub analysis: AnalysisText,
-    /// The parameters, which are complete and within the approved ranges.
+    /// The parameter values, which the service has checked to be complete and within the approved ranges.
     pub parameters: Map<String, Value>,
-    /// SHA-256 of the data of the approved document, hex.
+    /// Hex SHA-256 digest of the approved document's data.
     pub digest: String,
-    /// What this run charges, in thousandths: the noise has to be enough for it.
+    /// The amounts charged for this run, in thousandths. The workload must add enough noise for these amounts.
     pub amounts: BTreeMap<String, u64>,
-    /// The same exactly, for amounts for which thousandths are too coarse: `0.000001`.
+    /// The exact amounts, such as `0.000001`, where thousandths are too coarse.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub exact_amounts: BTreeMap<String, String>,
-    /// What is left of the charged budgets.
+    /// The state of the charged budgets after this run.
     #[serde(flatten)]
     pub charged: Charged,
 }
 
-/// The text of an approved analysis.
+/// The source of an approved analysis.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct AnalysisText {
-    /// Language, such as `sql`.
+    /// The analysis language, such as `sql`.
     pub language: String,
-    /// The text to run.
+    /// The source text to run.
     pub text: String,
-    /// Number of people from which on a group may be in a result.
+    /// The minimum number of people that a group must contain to appear in a result.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub smallest_group: Option<u64>,
 }
@@ -74,19 +77,22 @@ struct Budgets {
 }
 
 impl CleanRoom {
-    /// Returns the budgets of the contract, and what is left of them.
+    /// Fetches the contract's budgets and their remaining amounts.
     ///
     /// # Errors
-    /// As [`Self::secret`].
+    /// See [`Self::secret`].
     pub async fn budgets(&self) -> Result<Committed<Vec<BudgetStatus>>> {
         Ok(self.fetch::<Budgets>("budgets").await?.map(|answer| answer.budgets))
     }
 
-    /// Charges amounts in thousandths to budgets, all or none. Repetitions with the same `request`, any text, count once for ten
-    /// minutes, and are marked as [`Charged::repeated`]; without one, a repetition after a lost answer counts once.
+    /// Charges `amounts`, in thousandths, to the named budgets. Either all budgets are charged or none is.
+    ///
+    /// `request` is an optional idempotency key, which can be any string. For ten minutes, repeats with the same key
+    /// are charged only once and are marked as [`Charged::repeated`]. Without a key, a repeat after a lost response is
+    /// still charged only once.
     ///
     /// # Errors
-    /// As [`Self::secret`]: 403 `BudgetExhausted` names the budget and what is left.
+    /// See [`Self::secret`]. A 403 `BudgetExhausted` error gives the budget and its remaining amount.
     pub async fn charge(
         &self,
         amounts: &BTreeMap<String, u64>,
@@ -100,10 +106,11 @@ impl CleanRoom {
         self.charge_data(&data, request).await
     }
 
-    /// Charges a run of an approved analysis, and returns its text with the checked parameters. `request` is as for [`Self::charge`].
+    /// Charges for one run of an approved analysis, and returns its source with the validated parameters. `request` is
+    /// an idempotency key, as for [`Self::charge`].
     ///
     /// # Errors
-    /// As [`Self::charge`]: 403 `ParameterNotApproved` names the parameter and its range.
+    /// See [`Self::charge`]. A 403 `ParameterNotApproved` error gives the parameter and its approved range.
     pub async fn run_analysis(
         &self,
         document: &str,
@@ -117,7 +124,7 @@ impl CleanRoom {
         Ok(run)
     }
 
-    /// As [`Self::charge`], with data as the service takes them.
+    /// Like [`Self::charge`], but takes the request data in the service's JSON format.
     pub(crate) async fn charge_data(&self, data: &Value, request: Option<&str>) -> Result<Committed<Charged>> {
         let mut charged: Committed<Charged> = parse(&self.send_charge("budgets/charge", data, request).await?)?;
         charged.transaction = charged.value.settle(charged.transaction, request.is_some());
@@ -133,8 +140,11 @@ impl CleanRoom {
 }
 
 impl Charged {
-    /// Returns the transaction that has counted the charge, and notes it: an earlier one if the request was repeated. Without an id of
-    /// the program, only requests are repeated whose answers it never got.
+    /// Stores and returns the transaction that recorded the charge. For a repeated request, this is the transaction of
+    /// the original request.
+    ///
+    /// `repeated` is set only if the workload supplied a request ID. Without an ID, a request is repeated only if the
+    /// workload never received its response.
     fn settle(&mut self, answered: Option<client::TxId>, has_id: bool) -> Option<client::TxId> {
         let earlier = self.transaction_id.as_ref().and_then(|id| id.parse().ok());
         self.repeated = has_id && earlier.is_some();

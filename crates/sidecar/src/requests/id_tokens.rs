@@ -8,16 +8,16 @@ use serde::Deserialize;
 use super::{TokenRequest, since_1970};
 use crate::{CleanRoom, Committed, Result, Secret, SidecarError, path::query};
 
-/// Default lifetime.
 const DEFAULT_TOKEN_LIFETIME: Duration = Duration::from_secs(5 * 60);
 
-/// Signature algorithm of a token (RFC 7518).
+/// The signature algorithm of an ID token (RFC 7518).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TokenAlgorithm {
     /// RSASSA-PSS with SHA-256.
     Ps256,
-    /// RSASSA-PKCS1-v1_5 with SHA-256: the only one that AWS and Google accept, and the default of Kubernetes.
+    /// RSASSA-PKCS1-v1_5 with SHA-256. This is the only one of these algorithms that AWS and Google accept, and it is
+    /// the Kubernetes default.
     Rs256,
 }
 
@@ -32,7 +32,7 @@ impl TokenAlgorithm {
     }
 }
 
-/// Options of a token besides its claims.
+/// Options for an ID token, other than its claims.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct TokenOptions {
     algorithm: Option<TokenAlgorithm>,
@@ -40,7 +40,7 @@ pub struct TokenOptions {
 }
 
 impl TokenOptions {
-    /// Selects the algorithm. The default is the one that the members have accepted.
+    /// Selects the signature algorithm. Defaults to the algorithm that the members have accepted.
     #[must_use]
     pub fn signed_with(self, algorithm: TokenAlgorithm) -> Self {
         Self {
@@ -49,8 +49,8 @@ impl TokenOptions {
         }
     }
 
-    /// Sets the lifetime. The default is five minutes; the accepted maximum is an hour unless the members have changed
-    /// it.
+    /// Sets the token's lifetime. The default is five minutes, and the maximum is one hour unless the members have
+    /// changed it.
     #[must_use]
     pub fn valid_for(self, lifetime: Duration) -> Self {
         Self {
@@ -61,10 +61,11 @@ impl TokenOptions {
 }
 
 impl CleanRoom {
-    /// Returns the default request for an audience: the contract is the subject, and the issuer is the accepted one.
+    /// Returns the default token request for `audience`, with the contract as the subject and the issuer that the
+    /// members have accepted.
     ///
     /// # Errors
-    /// [`SidecarError::Input`] if the clean room has no contract.
+    /// Returns [`SidecarError::Input`] if this client is not bound to a contract.
     pub fn token_for(&self, audience: &str) -> Result<TokenRequest> {
         let contract = self.contract_id()?;
         Ok(TokenRequest {
@@ -75,10 +76,11 @@ impl CleanRoom {
         })
     }
 
-    /// Returns an ID token with options.
+    /// Requests an ID token with the given options.
     ///
     /// # Errors
-    /// As [`Self::secret`]; [`SidecarError::Answer`] if the version of the service does not support the algorithm.
+    /// See [`Self::secret`]. Returns [`SidecarError::Answer`] if the service's software version does not support the
+    /// requested algorithm.
     pub async fn token_with(&self, wanted: &TokenRequest, options: &TokenOptions) -> Result<Committed<Secret>> {
         let now = since_1970().as_secs();
         let lifetime = options.lifetime.unwrap_or(DEFAULT_TOKEN_LIFETIME);
@@ -94,7 +96,8 @@ impl CleanRoom {
         ]);
         asked.extend(wanted.issuer.as_deref().map(|issuer| ("iss", issuer)));
         asked.extend(options.algorithm.map(|algorithm| ("alg", algorithm.name())));
-        // A repeated request has the same times, so most of the lifetime must be left.
+        // A retried request reuses the original timestamps, so allow reuse only during the first quarter of the token's
+        // lifetime.
         let path = self.path(&format!("oauth/token{}", query(&asked)?))?;
         let body = self.credentials.body_with_key().await?;
         let item = format!("{} {wanted:?} {options:?}", self.path("oauth/token")?);
@@ -106,8 +109,8 @@ impl CleanRoom {
     }
 }
 
-/// Checks the algorithm of a token. A service that does not know the parameter `alg` ignores it, and the relying party
-/// would reject the token without a reason.
+/// Checks that a token uses the requested algorithm. An older service ignores the `alg` parameter, and the relying
+/// party would then reject the token without explanation.
 fn check_algorithm(wanted: TokenAlgorithm, token: &str) -> Result<()> {
     #[derive(Deserialize)]
     struct TokenHeader {

@@ -1,6 +1,6 @@
-//! Questions of the parties, which the program of a clean room answers.
+//! Requests with which a workload answers the parties' questions.
 //!
-//! The service recognises each of these requests when it is repeated: a question is charged once, and has one answer.
+//! All these requests are idempotent: a question is charged once and has only one answer.
 
 use base64::prelude::*;
 use client::{Answer, Question};
@@ -11,15 +11,18 @@ use serde_json::{Value, json};
 use super::{AnalysisRun, parse, without_value};
 use crate::{CleanRoom, Committed, Result, SidecarError, link::Retry, path::segment};
 
-/// Lengths of answers, in bytes. An answer is filled up with spaces to the next one, so that its length tells little.
+/// The permitted answer sizes, in bytes. An answer is padded with spaces to the next size, so that its length reveals
+/// little.
 const ANSWER_BYTES: [usize; 4] = [1 << 10, 4 << 10, 16 << 10, 64 << 10];
 
 impl CleanRoom {
-    /// Returns the questions of the contract that have no answer yet. If the service wants fresh evidence, it is asked every ten
-    /// seconds at most, and after each change by this clean room.
+    /// Fetches the contract's unanswered questions.
+    ///
+    /// If the service requires fresh evidence, the list is cached for ten seconds, or until this clean room changes a
+    /// question.
     ///
     /// # Errors
-    /// As [`Self::secret`].
+    /// See [`Self::secret`].
     pub async fn questions(&self) -> Result<Committed<Vec<Question>>> {
         #[derive(Deserialize)]
         struct Questions {
@@ -35,18 +38,19 @@ impl CleanRoom {
             .send_with(Method::POST, &path, &mut sent, Retry::Idempotent)
             .await?;
         let questions = parse::<Questions>(&answer)?.map(|questions| questions.value);
-        // The first proof was not enough.
+        // The cached evidence was not sufficient, so cache the list to avoid attesting on every poll.
         if sent != proof {
             self.kept_questions.keep(path, questions.clone());
         }
         Ok(questions)
     }
 
-    /// Begins with a question: charges its budgets, once, and returns what to run. Read no data before.
+    /// Starts a question: charges its budgets exactly once, and returns the analysis to run. Do not read any data
+    /// before calling this.
     ///
     /// # Errors
-    /// As [`Self::charge`]; 404 `QuestionNotFound`, and 409 if it is no longer open: `QuestionAnswered`, `QuestionFailed` or
-    /// `QuestionExpired`.
+    /// See [`Self::charge`]. Also returns 404 `QuestionNotFound`, or 409 if the question is no longer open, with code
+    /// `QuestionAnswered`, `QuestionFailed` or `QuestionExpired`.
     pub async fn begin_question(&self, id: &str) -> Result<Committed<AnalysisRun>> {
         let answer = self.change_question(id, "begin", &json!({})).await?;
         let mut run: Committed<AnalysisRun> = parse(&answer)?;
@@ -56,19 +60,23 @@ impl CleanRoom {
         Ok(run)
     }
 
-    /// Says why a question cannot begin, with a code that all members read, such as `DataMissing`. Nothing is charged.
+    /// Reports that a question cannot be started. `code`, such as `DataMissing`, is visible to all members. Nothing is
+    /// charged.
     ///
     /// # Errors
-    /// As [`Self::begin_question`]; 409 `QuestionBegun` after [`Self::begin_question`]: then the answer says what went wrong.
+    /// See [`Self::begin_question`]. Returns 409 `QuestionBegun` if [`Self::begin_question`] has already succeeded, in
+    /// which case the failure must be reported in the answer.
     pub async fn fail_question(&self, id: &str, code: &str) -> Result<Committed<()>> {
         let answer = self.change_question(id, "fail", &json!({ "code": code })).await?;
         Ok(without_value(&answer))
     }
 
-    /// Answers a question that has begun, with any JSON of at most 64 KiB. The answer becomes a result, which its reviewers approve.
+    /// Answers a started question with any JSON value of up to 64 KiB. The answer becomes a result, which its reviewers
+    /// must approve.
     ///
     /// # Errors
-    /// As [`Self::begin_question`]: 409 `QuestionAnswered` if it has another answer; `AnswerTooLong`.
+    /// See [`Self::begin_question`]. Returns 409 `QuestionAnswered` if the question already has a different answer, or
+    /// `AnswerTooLong` if the answer exceeds the limit.
     pub async fn answer_question(&self, id: &str, answer: &Value) -> Result<Committed<()>> {
         let content = BASE64_STANDARD.encode(filled_up(answer)?);
         let answer = self
@@ -80,13 +88,13 @@ impl CleanRoom {
     async fn change_question(&self, id: &str, change: &str, data: &Value) -> Result<Answer> {
         let path = format!("questions/{}/{change}", segment("question ID", id)?);
         let answer = self.send_signed(Method::POST, &path, data, Retry::Idempotent).await;
-        // Also after an error: the service may have changed the question.
+        // Invalidate the cache even after an error, since the service may still have changed the question.
         self.kept_questions.forget(&self.path("questions")?);
         answer
     }
 }
 
-/// Returns an answer as the service takes it.
+/// Serialises an answer and pads it with spaces to the next permitted size.
 fn filled_up(answer: &Value) -> Result<Vec<u8>> {
     let mut text = answer.to_string().into_bytes();
     let size = ANSWER_BYTES.into_iter().find(|size| text.len() <= *size);
@@ -108,7 +116,7 @@ mod tests {
 
     #[test]
     fn answers_have_one_of_four_lengths() {
-        // With its quotation marks, the text has two bytes more.
+        // JSON encoding adds two quotation marks to the string's length.
         for (length, size) in [(0, 1024), (1022, 1024), (1023, 4096), (65_534, 65_536)] {
             let answer = Value::from("x".repeat(length));
             let content = filled_up(&answer).unwrap();

@@ -9,45 +9,48 @@ use serde_json::{Value, json};
 
 use crate::{CleanRoom, Committed, Result, SidecarError, link::Retry, path::segment, pending_retries::REPEATABLE};
 
-/// Length of a key, in bytes.
+/// Length of a result's encryption key, in bytes.
 const KEY_BYTES: usize = 32;
 
-/// Digits of the id of a result that has none of its program.
+/// Number of hex digits in a generated result ID, used when the workload supplies none.
 const ID_DIGITS: usize = 16;
 
-/// A result to announce.
+/// A result that is about to be announced to its reviewers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewResult {
     id: String,
     data: Value,
 }
 
-/// An announced result, with the key to encrypt its file with.
+/// An announced result, with the key for encrypting its file.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Announced {
-    /// Id of the result.
+    /// The result's ID.
     pub id: String,
-    /// Key for [`crypto::streaming_aead::encrypt`].
+    /// The key to pass to [`crypto::streaming_aead::encrypt`].
     pub key: Zeroizing<[u8; KEY_BYTES]>,
-    /// Commitment of the result, hex. If [`CleanRoom::result`] shows another one after the encryption, the result was announced
-    /// again, and this key is not valid.
+    /// The hex commitment to the result.
+    ///
+    /// If [`CleanRoom::result`] reports a different commitment after the file has been encrypted, the result has been
+    /// announced again and this key is no longer valid.
     pub commitment: String,
-    /// Transaction that recorded the announcement.
+    /// The transaction that recorded the announcement.
     pub transaction: Option<TxId>,
 }
 
 impl NewResult {
-    /// Describes a file to its reviewers. They see name, digest, length and summary; the ledger has only a commitment to them.
+    /// Describes a result file for its reviewers. They see its name, digest, length and summary, whereas the ledger
+    /// holds only a commitment to these values.
     ///
     /// # Errors
-    /// [`SidecarError::Key`] if the operating system has no randomness.
+    /// Returns [`SidecarError::Key`] if the operating system's random number generator fails.
     pub fn new(name: &str, file: &Plaintext, summary: &str) -> Result<Self> {
         let data = json!({ "name": name, "digest": hex::encode(file.digest), "size": file.size, "summary": summary });
         Self::from_data(data)
     }
 
-    /// Tells reviewers and recipients where the encrypted file will be.
+    /// Sets the location at which reviewers and recipients will find the encrypted file.
     #[must_use]
     pub fn at(mut self, location: &str) -> Self {
         if let Some(data) = self.data.as_object_mut() {
@@ -56,7 +59,7 @@ impl NewResult {
         self
     }
 
-    /// Sets the id, which otherwise is random. A repeated announcement has to have the same.
+    /// Sets the result ID, which is random by default. A repeated announcement must use the same ID.
     #[must_use]
     pub fn with_id(self, id: &str) -> Self {
         Self {
@@ -65,7 +68,7 @@ impl NewResult {
         }
     }
 
-    /// Takes a description as JSON: `{name, digest, size, summary, location?}`.
+    /// Creates a result from a JSON description of the form `{name, digest, size, summary, location?}`.
     pub(crate) fn from_data(data: Value) -> Result<Self> {
         Ok(Self {
             id: hex::encode(crypto::random_bytes::<8>()?),
@@ -75,11 +78,12 @@ impl NewResult {
 }
 
 impl CleanRoom {
-    /// Announces a result to the reviewers named in the terms of the contract, and returns a fresh key for its file. Can be
-    /// repeated until a reviewer has decided; only the last key is valid.
+    /// Announces a result to the reviewers listed in the contract's terms, and returns a new key for its file.
+    ///
+    /// The announcement can be repeated until a reviewer has decided, but only the latest key is valid.
     ///
     /// # Errors
-    /// As [`Self::secret`].
+    /// See [`Self::secret`].
     pub async fn announce_result(&self, result: &NewResult) -> Result<Announced> {
         let path = format!("results/{}", segment("result ID", &result.id)?);
         let answer = self
@@ -98,7 +102,8 @@ impl CleanRoom {
         })
     }
 
-    /// Announces a result with a new id; after a lost answer the same result again under the id that it has.
+    /// Announces a result under a generated ID. If the response is lost, announcing the same result again reuses that
+    /// ID.
     pub(crate) async fn announce_new_result(&self, data: Value) -> Result<Announced> {
         let path = self.path("results")?;
         let item = format!("{path} {data}");
@@ -108,10 +113,10 @@ impl CleanRoom {
         pending.settle(self.announce_result(&result).await)
     }
 
-    /// Returns the state of a result, without its description.
+    /// Fetches a result's state, without its description.
     ///
     /// # Errors
-    /// As [`Self::secret`].
+    /// See [`Self::secret`].
     pub async fn result(&self, id: &str) -> Result<Committed<CleanRoomResult>> {
         self.fetch(&format!("results/{}", segment("result ID", id)?)).await
     }

@@ -1,4 +1,4 @@
-//! Decrypted data, as a stream or in parts.
+//! Routes that serve decrypted data, as a whole stream or in byte ranges.
 
 use std::{io, sync::Arc};
 
@@ -20,13 +20,13 @@ use crate::{
     data::{self, DataPlaces, FoundFiles, KeptFiles},
 };
 
-/// Data that are read at the same time. Each takes a thread, and the memory of three pieces.
+/// Limit on concurrent data streams. Each stream uses a thread and up to three chunks of memory.
 const STREAMS: Limit = Limit::slots("data", 64);
 
-/// Pieces that wait for the program.
+/// Maximum number of decrypted chunks buffered until the workload reads them.
 const MAX_WAITING_PIECES: usize = 2;
 
-/// Longest name that a program gives an open file, in characters.
+/// Maximum length of the `open` parameter, the workload's handle for an open file.
 const MAX_OPEN: usize = 64;
 
 pub(super) fn router(places: DataPlaces) -> Router<CleanRoom> {
@@ -41,7 +41,7 @@ pub(super) fn router(places: DataPlaces) -> Router<CleanRoom> {
         .layer(Extension(Arc::new(data)))
 }
 
-/// The encrypted files, and those that programs have opened.
+/// Shared state of the data routes: the storage locations and the files that workloads have opened.
 struct Data {
     places: DataPlaces,
     streams: Limiter,
@@ -50,13 +50,13 @@ struct Data {
 
 #[derive(Deserialize)]
 struct DataQuery {
-    /// Path of the encrypted file, if its name is another one.
+    /// Path of the encrypted file, if it differs from the data name.
     file: Option<String>,
-    /// What the program calls the open file. All requests with it share one release of the key.
+    /// A handle that the workload chooses for the open file. All requests with the same handle share one key release.
     open: Option<String>,
 }
 
-/// Where the key of data is.
+/// Identifies the secret that holds a data key.
 enum KeyOf {
     Member { owner: String, name: String },
     Secret(String),
@@ -101,11 +101,11 @@ async fn close_secret(
 }
 
 impl KeyOf {
-    /// Returns the name by which the file is looked for.
+    /// Returns the data name, which is used to find the encrypted file.
     fn name(&self) -> &str {
         match self {
             Self::Member { name, .. } => name,
-            // The id of a secret is that of its owner, an underscore, and its name.
+            // A secret's ID is its owner's ID, an underscore and the secret's name.
             Self::Secret(id) => id.split_once('_').map_or("", |(_, name)| name),
         }
     }
@@ -120,7 +120,8 @@ impl KeyOf {
 }
 
 impl DataQuery {
-    /// Returns the name of the open file among those of all programs and contracts; `None` if the request stands alone.
+    /// Returns a cache key for the open file that is unique across handles, contracts and files. Returns `None` if the
+    /// request has no `open` parameter.
     fn open_id(&self, room: &CleanRoom, key: &KeyOf) -> Result<Option<String>, SidecarError> {
         let Some(open) = &self.open else { return Ok(None) };
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
@@ -165,12 +166,13 @@ impl Data {
             (Some(opened), None) => part_response(opened, asked, permit).await,
             (Some(opened), Some(_)) if asked.is_some() => part_response(opened, asked, permit).await,
             (_, Some(data)) => stream_response(data, None, permit).await,
-            // A file without parts is opened for each request.
+            // A file that is not seekable must be reopened for every request.
             (None, None) => stream_response(self.open(room, &key, &query).await?, None, permit).await,
         }
     }
 
-    /// Opens data. The file is found before its key is requested, since terms may limit releases.
+    /// Opens encrypted data. The file is located before its key is requested, because the contract's terms may limit
+    /// the number of key releases.
     async fn open(
         self: &Arc<Self>,
         room: &CleanRoom,
@@ -196,17 +198,18 @@ impl Data {
     }
 }
 
-/// One range of bytes (RFC 9110 section 14.1.2).
+/// A single requested byte range (RFC 9110, section 14.1.2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum AskedRange {
-    /// From a byte on, to another one if that is named.
+    /// The first byte offset, and optionally the last (inclusive).
     From(u64, Option<u64>),
-    /// The last bytes.
+    /// A suffix of the data, with this length in bytes.
     Last(u64),
 }
 
 impl AskedRange {
-    /// Parses one range. Others are ignored, as the standard allows, and the answer has the whole data.
+    /// Parses a `Range` header that contains a single range. Any other form is ignored, as the RFC allows, and the
+    /// whole data is returned.
     fn parse(text: &str) -> Option<Self> {
         let (first, last) = text.strip_prefix("bytes=")?.split_once('-')?;
         let number = |text: &str| {
@@ -225,7 +228,8 @@ impl AskedRange {
         }
     }
 
-    /// Returns the bytes of data with a length, from the first to that after the last one; `None` if there are none.
+    /// Resolves the range against the data's `length`, as half-open `(start, end)` offsets. Returns `None` if the range
+    /// is unsatisfiable.
     fn within(self, length: u64) -> Option<(u64, u64)> {
         let (start, end) = match self {
             Self::From(first, last) => (first, last.map_or(length, |last| last.saturating_add(1).min(length))),
@@ -235,7 +239,7 @@ impl AskedRange {
     }
 }
 
-/// Answers with a part of an open file, or all of it.
+/// Responds with the requested range of an open file, or with the whole file.
 async fn part_response(opened: data::OpenedFile, asked: Option<AskedRange>, permit: Permit) -> Reply {
     let length = opened.length();
     let part = match asked.map(|asked| asked.within(length)) {
@@ -253,8 +257,10 @@ async fn part_response(opened: data::OpenedFile, asked: Option<AskedRange>, perm
     stream_response(data.unwrap_or_else(|why| Err(SidecarError::answer(why)))?, part, permit).await
 }
 
-/// Sends data while a thread decrypts them. The first piece is checked before the status is sent. A later fault ends the response
-/// early, which its length or its encoding shows.
+/// Streams data to the client while a blocking thread decrypts it.
+///
+/// The first chunk is verified before the status line is sent. A later error cuts the response short, which the client
+/// can detect from the content length or the transfer encoding.
 async fn stream_response(mut data: OpenData, part: Option<(u64, u64)>, permit: Permit) -> Reply {
     let length = data.length();
     let tag = data.opened().map(data::OpenedFile::tag);
@@ -270,7 +276,7 @@ async fn stream_response(mut data: OpenData, part: Option<(u64, u64)>, permit: P
             }
             let count = piece.as_ref().map_or(0, Vec::len) as u64;
             left = left.saturating_sub(count);
-            // The program may have enough.
+            // Stop if the workload has disconnected, since it may not need the rest.
             if sender.blocking_send(piece.map(Into::into)).is_err() || count == 0 {
                 return;
             }

@@ -1,8 +1,8 @@
-//! The managed identity of a clean room, where the libraries of Azure look for one: at the address in `IDENTITY_ENDPOINT`, with
-//! the interface of App Service. So `DefaultAzureCredential()` needs no settings in the program.
+//! Provides a managed identity for a clean room, using the App Service protocol at the URL in `IDENTITY_ENDPOINT`.
+//! Azure SDKs look for it there, so `DefaultAzureCredential()` works in the workload without configuration.
 //!
-//! An access token comes from Microsoft Entra, in exchange for an ID token of the clean room. That one is released by the service
-//! for each request, so nothing is kept here that outlives the consent of the members.
+//! Access tokens come from Microsoft Entra, in exchange for the clean room's ID token. The service releases a new ID
+//! token for every request, so the sidecar caches nothing that could outlive the members' consent.
 
 use axum::{
     http::{HeaderMap, StatusCode},
@@ -16,20 +16,21 @@ use signer::{AccessToken, FederatedApplication, SignerError};
 use super::{Params, Refusal, RoomOfRequest, json_text};
 use crate::{CleanRoom, SidecarError, TokenAlgorithm, TokenOptions, server};
 
-/// Audience of the ID tokens that Microsoft Entra exchanges.
+/// The audience that Microsoft Entra requires in ID tokens for token exchange.
 const AUDIENCE: &str = "api://AzureADTokenExchange";
 
-/// Header with the value of `IDENTITY_HEADER`. A web page or a redirect cannot set it.
+/// The header that carries the value of `IDENTITY_HEADER`. Requiring it blocks requests from web pages and redirects,
+/// which cannot set it.
 const HEADER: &str = "x-identity-header";
 
-/// Query parameters of the libraries.
+/// The query parameters that Azure SDKs send to request an access token.
 #[derive(Deserialize)]
 pub(super) struct Wanted {
     resource: String,
     client_id: Option<String>,
 }
 
-/// `GET /msi/token?resource=&client_id=`
+/// Handles `GET /msi/token?resource=&client_id=`.
 pub(super) async fn token(
     RoomOfRequest(room): RoomOfRequest,
     headers: HeaderMap,
@@ -56,8 +57,8 @@ async fn access_token(room: &CleanRoom, wanted: &Wanted) -> Result<(AccessToken,
     let client = wanted.client_id.clone().filter(|id| !id.is_empty());
     let application = FederatedApplication::from_environment(client).map_err(of_entra)?;
     let id_token = id_token(room).await?;
-    // A resource with a slash at its end has two then (Microsoft identity platform, "Trailing slash and .default"): it compares the audience
-    // of the token with its own address.
+    // Keep any trailing slash in the resource, even though the scope then contains `//`. The resource compares the
+    // token's audience with its own URL (Microsoft identity platform, "Trailing slash and .default").
     let scope = format!("{}/.default", wanted.resource);
     let client = application.client().to_owned();
     let token = application.access_token(id_token, &scope).await.map_err(of_entra)?;
@@ -80,7 +81,8 @@ fn of_entra(why: SignerError) -> Refusal {
     Refusal::new(status, code, format!("{why}."))
 }
 
-/// Returns an error with the members that the libraries show, `statusCode` and `message`, beside that of all other routes.
+/// Builds an error response with the `statusCode` and `message` fields that Azure SDKs display, in addition to the
+/// `error` object that all other routes return.
 fn explain(why: &Refusal) -> Response {
     let error = json!({ "code": why.code, "message": why.message });
     let body = json!({ "error": error, "message": why.message, "statusCode": why.status.as_u16() });

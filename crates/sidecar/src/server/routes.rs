@@ -1,4 +1,4 @@
-//! The routes of the local API.
+//! The routes of the sidecar's local REST API.
 
 use std::{sync::Arc, time::Duration};
 
@@ -23,10 +23,10 @@ use crate::{
     data::DataPlaces, requests::NewResult, server,
 };
 
-/// Longest request body, in bytes; the same limit as that of the service.
+/// Maximum size of a request body in bytes, matching the service's own limit.
 const MAX_BODY_BYTES: usize = 1 << 20;
 
-/// Timeout of the readiness check, which sends a request to the service.
+/// Timeout for the readiness check, which sends a request to the service.
 const READY_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) fn router(room: CleanRoom, places: DataPlaces, watched: Arc<Guard>) -> Router {
@@ -99,7 +99,7 @@ async fn ready(State(room): State<CleanRoom>) -> Reply {
     Ok(refuse(StatusCode::SERVICE_UNAVAILABLE, "NotReady", &why))
 }
 
-/// Returns a secret as JSON text.
+/// Responds with a secret as the JSON object `{value}`.
 fn value(told: Committed<Secret>) -> Reply {
     let text = told.value.as_text()?.to_owned();
     reply(told.map(|_| json!({ "value": text })))
@@ -166,7 +166,7 @@ async fn event(
     Ok(empty(&recorded))
 }
 
-/// Signature options of a token.
+/// The query parameters that select a token's signature algorithm.
 #[derive(Deserialize)]
 struct SignatureParams {
     alg: Option<String>,
@@ -195,7 +195,7 @@ async fn token(
     value(room.token_with(&wanted, &signed.options()?).await?)
 }
 
-/// Parameters of a token for a cloud.
+/// The query parameters for a token that a cloud SDK fetches directly.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct ForCloud {
@@ -205,8 +205,8 @@ struct ForCloud {
     iss: Option<String>,
 }
 
-/// A token for libraries that get one by themselves (`external_account` credentials of Google, with a `credential_source` that has
-/// a `url`). They take RS256 only.
+/// Issues a token for SDKs that fetch it from a URL, such as Google's `external_account` credentials with a `url` in
+/// `credential_source`. These SDKs accept only RS256.
 async fn token_for_cloud(
     RoomOfRequest(room): RoomOfRequest,
     Params(params): Params<ForCloud>,
@@ -256,7 +256,7 @@ async fn user_status(State(room): State<CleanRoom>, headers: HeaderMap) -> Reply
     reply(room.user_status(&bearer(&headers)?).await?)
 }
 
-// Terms of contracts: the sealed text, budgets, questions, and results that leave by approval.
+// Routes for features defined by contract terms: sealed text, budgets, questions and reviewed results.
 
 fn terms_routes() -> Router<CleanRoom> {
     Router::new()
@@ -272,12 +272,12 @@ fn terms_routes() -> Router<CleanRoom> {
         .route("/results/{id}", put(announce_as).post(result))
 }
 
-/// Announces a result with a new id.
+/// Announces a result under a generated ID.
 async fn announce(RoomOfRequest(room): RoomOfRequest, Document(data): Document) -> Reply {
     announced(room.announce_new_result(data).await?)
 }
 
-/// Announces a result with a given id, so that a lost response can be repeated.
+/// Announces a result under the caller's ID, so that the request can be retried if the response is lost.
 async fn announce_as(RoomOfRequest(room): RoomOfRequest, Path(id): Path<String>, Document(data): Document) -> Reply {
     let result = NewResult::from_data(data)?.with_id(&id);
     announced(room.announce_result(&result).await?)
@@ -315,7 +315,7 @@ async fn run_analysis(RoomOfRequest(room): RoomOfRequest, Path(id): Path<String>
     reply(room.run_analysis(&id, &parameters, request.as_deref()).await?)
 }
 
-/// Takes the id, under which a program repeats its request, out of a body.
+/// Removes the workload's idempotency key, `requestId`, from a request body and returns both.
 fn without_request_id(mut body: Value) -> Result<(Value, Option<String>), SidecarError> {
     let id = body.as_object_mut().and_then(|fields| fields.shift_remove("requestId"));
     match id {
@@ -333,7 +333,7 @@ async fn result(RoomOfRequest(room): RoomOfRequest, Path(id): Path<String>) -> R
     reply(room.result(&id).await?)
 }
 
-/// An open question, as programs get it.
+/// An unanswered question, as returned to the workload.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct OpenQuestion {
