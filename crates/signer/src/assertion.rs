@@ -1,4 +1,4 @@
-//! Signed assertions by which a program proves itself to the server of a sign-in (RFC 7523).
+//! Signed JWT assertions with which a client authenticates to an identity provider (RFC 7523).
 
 use base64::prelude::*;
 use crypto::{CryptoError, Zeroizing};
@@ -6,13 +6,13 @@ use serde_json::{Map, Value};
 
 use crate::{Result, SignerError, azure::now};
 
-/// Validity of an assertion in seconds. Each is sent once, at once.
+/// Lifetime of an assertion, in seconds. Each assertion is used once, immediately after it is signed.
 const VALIDITY: u64 = 300;
 
-/// Returns a JWT that is valid for a few minutes. Its times are added.
+/// Adds `iat` and `exp` to `claims` and returns them as a signed JWT that is valid for a few minutes.
 ///
 /// # Errors
-/// [`SignerError::Refused`] for `from`, the sign-in, if the key cannot sign.
+/// Returns [`SignerError::Refused`] if signing fails. `from` identifies the identity provider in the error.
 pub(crate) fn sign(
     from: &str,
     header: &Value,

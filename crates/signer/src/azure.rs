@@ -1,8 +1,8 @@
-//! Access tokens for Azure, from the sign-in that the machine offers.
+//! Obtains Azure access tokens from the credentials available on this machine.
 //!
-//! The first source that is configured is used, without a fallback: a workload identity (Kubernetes), the managed identity of App
-//! Service and what offers the same interface, or the sign-in of Azure's command line. The metadata address of virtual machines is
-//! never asked.
+//! The first configured source is used, with no fallback: a Kubernetes workload identity, a managed identity from App
+//! Service or a compatible platform, or the Azure CLI's login. The instance metadata service of Azure virtual machines
+//! is never contacted.
 
 mod application;
 
@@ -32,51 +32,53 @@ const SIGN_IN: &str = "Azure sign-in";
 
 const AUTHORITY: &str = "https://login.microsoftonline.com";
 
-/// Characters that are escaped in the name of a tenant.
+/// Characters that are percent-encoded in a tenant name.
 const TENANT_ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.');
 
-/// A token is replaced this long before it expires.
+/// A cached token is refreshed this long before it expires.
 const MARGIN: Duration = Duration::from_secs(300);
 
-/// Use of a token whose expiry is unknown.
+/// Assumed lifetime of a token whose expiry is unknown.
 const UNKNOWN_VALIDITY: Duration = Duration::from_secs(600);
 
-/// Longest federated token, in bytes.
+/// Maximum size of a federated token, in bytes.
 const MAX_ASSERTION_BYTES: u64 = 1 << 16;
 
-/// Tokens that are still valid, by scope and requested tenant.
+/// Cache of access tokens, keyed by scope and requested tenant.
 static TOKENS: Mutex<BTreeMap<(String, Option<String>), Token>> = Mutex::new(BTreeMap::new());
 
-/// `az` takes seconds to start.
+/// Timeout for the Azure CLI, which takes several seconds just to start.
 const CLI_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Scopes that Microsoft's libraries add to every request. Without `openid` the answer has no ID token, and without
-/// `offline_access` no refresh token.
+/// Scopes that Microsoft's libraries add to every request. `openid` is needed for the response to include an ID token,
+/// and `offline_access` for a refresh token.
 const USUAL_SCOPES: &str = "openid profile offline_access";
 
-/// Longest sum of the pauses while the server is overloaded. A program waits for its request to the agent in the meantime.
+/// Maximum total backoff while the identity provider is overloaded. It is short because a client is waiting for the
+/// member agent to respond in the meantime.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 #[derive(Clone)]
 pub(crate) struct Token {
     pub(crate) text: Zeroizing<String>,
-    /// Seconds since 1970.
+    /// Expiry time, in seconds since the Unix epoch.
     pub(crate) expires: u64,
-    /// The tenant that has issued it, if the source tells.
+    /// The tenant that issued the token, if the source reports it.
     tenant: Option<String>,
 }
 
 /// Returns an access token for a scope such as `https://vault.azure.net/.default`.
 ///
 /// # Errors
-/// [`SignerError::NotFound`] without any sign-in, [`SignerError::Refused`] or [`SignerError::Unreachable`] with the answer of
-/// the source. No error contains a token.
+/// Returns [`SignerError::NotFound`] if no Azure credentials are available, or [`SignerError::Refused`] or
+/// [`SignerError::Unreachable`] with the token source's response. Errors never contain a token.
 pub async fn azure_token(scope: &str) -> Result<Zeroizing<String>> {
     let scope = scope.to_owned();
     http::run(async move { token(&scope, None).await }).await
 }
 
-/// As [`azure_token`], on the runtime of `http`. Without a `tenant`, the token is of the one that the machine is signed in to.
+/// Like [`azure_token`], but must run on the `http` module's runtime. If `tenant` is `None`, the token is for the
+/// tenant that the machine is signed in to.
 pub(crate) async fn token(scope: &str, tenant: Option<&str>) -> Result<Zeroizing<String>> {
     let name = (scope.to_owned(), tenant.map(str::to_owned));
     let known = TOKENS
@@ -97,7 +99,7 @@ pub(crate) async fn token(scope: &str, tenant: Option<&str>) -> Result<Zeroizing
     Ok(text)
 }
 
-/// Forgets a token that was refused. Returns the tenant that had issued it, if that is known.
+/// Evicts a rejected token from the cache. Returns the tenant that issued it, if known.
 pub(crate) fn forget(scope: &str, tenant: Option<&str>) -> Option<String> {
     let name = (scope.to_owned(), tenant.map(str::to_owned));
     TOKENS
@@ -107,8 +109,9 @@ pub(crate) fn forget(scope: &str, tenant: Option<&str>) -> Option<String> {
         .tenant
 }
 
-/// Returns the tenant that a vault names when it refuses a token: `Bearer authorization="https://login.microsoftonline.com/TENANT",
-/// resource="…"`. The rest is not used, since the vault must not choose where the sign-in is sent.
+/// Extracts the tenant from the challenge that a vault sends when it rejects a token: `Bearer
+/// authorization="https://login.microsoftonline.com/TENANT", resource="…"`. The rest of the challenge is ignored,
+/// because the vault must not control where credentials are sent.
 pub(crate) fn tenant_in(challenge: &str) -> Option<&str> {
     let (_, authority) = challenge.split_once("authorization")?;
     let (_, address) = authority.split_once("://")?;
@@ -118,24 +121,24 @@ pub(crate) fn tenant_in(challenge: &str) -> Option<&str> {
     is_name.then_some(tenant)
 }
 
-/// Provider of tokens.
+/// A source of Azure access tokens.
 #[derive(Debug, PartialEq, Eq)]
 enum Source {
-    /// A token of the platform is exchanged for one of Azure.
+    /// Exchanges a token issued by the platform for an Azure token.
     WorkloadIdentity {
         authority: String,
         tenant: String,
         client: String,
         assertion: PathBuf,
     },
-    /// The endpoint that App Service, Azure Functions and Container Apps offer to a process.
+    /// The token endpoint that App Service, Azure Functions and Container Apps provide to a process.
     ManagedIdentity {
         endpoint: String,
         secret: String,
         client: Option<String>,
     },
-    /// `az account get-access-token`. `unused` names the platform whose managed identity is there, and has an interface that is
-    /// not supported.
+    /// Runs `az account get-access-token`. If the platform has a managed identity with an unsupported interface,
+    /// `unused` holds the platform's name.
     CommandLine {
         program: PathBuf,
         unused: Option<&'static str>,
@@ -143,7 +146,7 @@ enum Source {
 }
 
 impl Source {
-    /// Selects the source by the variables that Azure's own libraries use.
+    /// Selects a token source from the environment variables that the Azure SDKs use.
     fn from(variable: impl Fn(&str) -> Option<String>) -> Result<Self> {
         let missing = |name: &str| SignerError::NotFound(format!("{SIGN_IN} requires the environment variable {name}"));
         let required = |name: &str| variable(name).ok_or_else(|| missing(name));
@@ -156,7 +159,7 @@ impl Source {
             });
         }
         let endpoint = variable("IDENTITY_ENDPOINT");
-        // Each platform is known by its variables, as in `get_managed_identity_source` of Microsoft's MSAL.
+        // Detect the platform from its environment variables, like `get_managed_identity_source` in Microsoft's MSAL.
         let unused = if endpoint.is_some() && variable("IDENTITY_SERVER_THUMBPRINT").is_some() {
             Some("Service Fabric")
         } else if let Some((endpoint, secret)) = endpoint.clone().zip(variable("IDENTITY_HEADER")) {
@@ -176,7 +179,7 @@ impl Source {
         })
     }
 
-    /// Gets a token. A managed identity belongs to one tenant, so `tenant` has no effect on it.
+    /// Requests a token. `tenant` is ignored for a managed identity, which belongs to a single tenant.
     async fn token(&self, scope: &str, tenant: Option<&str>) -> Result<Token> {
         match self {
             Self::WorkloadIdentity {
@@ -235,7 +238,7 @@ impl Source {
     }
 }
 
-/// An application of Microsoft Entra that trusts an issuer of ID tokens (workload identity federation).
+/// A Microsoft Entra application that trusts an external ID token issuer (workload identity federation).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FederatedApplication {
     authority: String,
@@ -243,11 +246,11 @@ pub struct FederatedApplication {
     client: String,
 }
 
-/// An access token.
+/// An OAuth 2.0 access token.
 pub struct AccessToken {
-    /// The token.
+    /// The bearer token string.
     pub text: Zeroizing<String>,
-    /// Its end, in seconds since 1970.
+    /// Expiry time, in seconds since the Unix epoch.
     pub expires: u64,
 }
 
@@ -258,11 +261,12 @@ impl From<Token> for AccessToken {
 }
 
 impl FederatedApplication {
-    /// Reads `AZURE_TENANT_ID`, `AZURE_CLIENT_ID` and `AZURE_AUTHORITY_HOST`, as Azure's own libraries do. `client` takes the
-    /// place of the second one.
+    /// Reads `AZURE_TENANT_ID`, `AZURE_CLIENT_ID` and `AZURE_AUTHORITY_HOST`, as the Azure SDKs do. If given, `client`
+    /// overrides `AZURE_CLIENT_ID`.
     ///
     /// # Errors
-    /// [`SignerError::NotFound`] that names a missing variable, [`SignerError::Refused`] for a server that is not safe.
+    /// Returns [`SignerError::NotFound`] if a required variable is missing, or [`SignerError::Refused`] if the
+    /// authority URL is insecure.
     pub fn from_environment(client: Option<String>) -> Result<Self> {
         let variable = |name: &str| env::var(name).ok().filter(|value| !value.is_empty());
         let missing = |name: &str| SignerError::NotFound(format!("{SIGN_IN} requires the environment variable {name}"));
@@ -274,16 +278,17 @@ impl FederatedApplication {
         })
     }
 
-    /// Returns the id of the application.
+    /// Returns the application's client ID.
     #[must_use]
     pub fn client(&self) -> &str {
         &self.client
     }
 
-    /// Exchanges an ID token for an access token of a scope such as `https://vault.azure.net/.default`.
+    /// Exchanges an ID token for an access token with a scope such as `https://vault.azure.net/.default`.
     ///
     /// # Errors
-    /// [`SignerError::Refused`] or [`SignerError::Unreachable`] with the answer of the server. No error contains a token.
+    /// Returns [`SignerError::Refused`] or [`SignerError::Unreachable`] with the server's response. Errors never
+    /// contain a token.
     pub async fn access_token(self, id_token: Zeroizing<String>, scope: &str) -> Result<AccessToken> {
         let scope = scope.to_owned();
         let token = http::run(async move { self.exchange(&id_token, &scope).await }).await?;
@@ -294,7 +299,8 @@ impl FederatedApplication {
         self.request(&proof_by_assertion(id_token.trim()), scope).await
     }
 
-    /// Requests a token with a proof of the application, which is a part of the form.
+    /// Requests a token with the client credentials grant. `proof` holds the URL-encoded form parameters that
+    /// authenticate the application.
     async fn request(&self, proof: &str, scope: &str) -> Result<Token> {
         let url = self.token_url();
         let form = Zeroizing::new(format!(
@@ -315,14 +321,15 @@ impl FederatedApplication {
         })
     }
 
-    /// Returns the address that issues tokens. It is also the audience of assertions, so ids and domains stand in it as they are.
+    /// Returns the token endpoint URL. The URL is also the audience of client assertions, so tenant IDs and domains
+    /// must appear in it unescaped.
     fn token_url(&self) -> String {
         let tenant = utf8_percent_encode(&self.tenant, TENANT_ESCAPED);
         format!("{}/{tenant}/oauth2/v2.0/token", self.authority)
     }
 }
 
-/// Returns the part of a form with a signed assertion (RFC 7523 section 2.2).
+/// Returns the form parameters for client authentication with a signed assertion (RFC 7523 section 2.2).
 fn proof_by_assertion(assertion: &str) -> Zeroizing<String> {
     Zeroizing::new(format!(
         "client_assertion_type={}&client_assertion={}",
@@ -331,13 +338,14 @@ fn proof_by_assertion(assertion: &str) -> Zeroizing<String> {
     ))
 }
 
-/// Returns the server of the sign-in, which the variable names for national clouds.
+/// Returns the Entra authority URL. `AZURE_AUTHORITY_HOST` overrides the default for national clouds.
 fn authority(variable: &dyn Fn(&str) -> Option<String>) -> Result<String> {
     const NAME: &str = "AZURE_AUTHORITY_HOST";
     server(NAME, &variable(NAME).unwrap_or_else(|| AUTHORITY.into()))
 }
 
-/// Checks the address of a server that gets a secret: `https://HOST`, or `http://127.0.0.1:PORT` on this machine.
+/// Validates the URL of a server that will receive a secret. It must be `https://HOST` or the loopback URL
+/// `http://127.0.0.1:PORT`.
 fn server(name: &str, url: &str) -> Result<String> {
     let url = url.trim_end_matches('/');
     if http::is_safe_for_secrets(url) {
@@ -357,7 +365,8 @@ fn refused(why: String) -> SignerError {
     }
 }
 
-/// Names the managed identity that the user may have expected to be used.
+/// Adds a note to `error` that the platform's managed identity is unsupported, since the user may have expected it to
+/// be used.
 fn with_unused(error: SignerError, platform: Option<&str>) -> SignerError {
     let Some(platform) = platform else { return error };
     let note = format!(". This machine uses a managed identity from {platform}, which is not supported");
@@ -368,7 +377,7 @@ fn with_unused(error: SignerError, platform: Option<&str>) -> SignerError {
     }
 }
 
-/// Reads a token from an answer. `from` names its source in errors.
+/// Parses a token from an HTTP response. `from` identifies the token source in errors.
 pub(crate) fn token_from_answer(from: &str, answer: &http::HttpAnswer) -> Result<Token> {
     if !answer.status.is_success() {
         return Err(SignerError::Refused {
@@ -379,7 +388,7 @@ pub(crate) fn token_from_answer(from: &str, answer: &http::HttpAnswer) -> Result
     token_from_json(from, &answer.json(from)?)
 }
 
-/// Reads a token from the answers of all sources.
+/// Parses a token from the JSON that any of the token sources returns.
 fn token_from_json(from: &str, answer: &Value) -> Result<Token> {
     let text = answer
         .get("access_token")
@@ -390,7 +399,7 @@ fn token_from_json(from: &str, answer: &Value) -> Result<Token> {
         key: from.into(),
         why: "the response does not contain an access token".into(),
     })?;
-    // Some write numbers as text.
+    // Some token sources encode numbers as strings.
     let number = |name| {
         answer
             .get(name)
@@ -413,9 +422,9 @@ pub(crate) fn now() -> u64 {
         .as_secs()
 }
 
-// Azure's command line.
+// Obtains tokens from the Azure CLI.
 
-/// Runs `az account get-access-token`, and returns its JSON. Blocks.
+/// Runs `az account get-access-token` and returns its JSON output. Blocks until the command exits.
 fn token_from_cli(program: &Path, scope: &str, tenant: Option<&str>) -> Result<Value> {
     let mut command = Command::new(program);
     command.args(["account", "get-access-token", "--output", "json", "--scope", scope]);
@@ -436,7 +445,7 @@ fn token_from_cli(program: &Path, scope: &str, tenant: Option<&str>) -> Result<V
         _ => refused(format!("failed to start az: {why}")),
     })?;
     let started = Instant::now();
-    // Its output fits into the buffers of the pipes.
+    // The output fits into the pipe buffers, so waiting before reading it cannot deadlock.
     while child.try_wait().map_err(|why| refused(why.to_string()))?.is_none() {
         if started.elapsed() > CLI_TIMEOUT {
             let _ = child.kill();
@@ -462,46 +471,46 @@ fn token_from_cli(program: &Path, scope: &str, tenant: Option<&str>) -> Result<V
     serde_json::from_slice(&stdout).map_err(|_| refused("the output of az is not valid JSON".into()))
 }
 
-// Renewal of a person's sign-in with its refresh token (RFC 6749 section 6).
+// Renews a user's sign-in with a refresh token (RFC 6749 section 6).
 
-/// A refresh token, and the request for which it was issued.
+/// A refresh token, together with the parameters that it was issued for.
 #[derive(Clone)]
 pub struct RefreshToken {
-    /// Server of the sign-in, as [`sign_in_server`] returns it. Nobody else gets the token.
+    /// Authority URL, as returned by [`sign_in_server`]. The token is sent only to this server.
     pub server: String,
-    /// Tenant: its id or domain, or `common`.
+    /// Tenant ID or domain, or `common`.
     pub tenant: String,
-    /// Id of the client.
+    /// OAuth client ID.
     pub client: String,
-    /// Scope of the access token, which is not returned.
+    /// Scope to request. The resulting access token is discarded.
     pub scope: String,
-    /// The token.
+    /// The refresh token string.
     pub secret: Zeroizing<String>,
 }
 
-/// Tokens of a renewed sign-in.
+/// The tokens obtained by redeeming a refresh token.
 pub struct RenewedSignIn {
-    /// The ID token. It is not verified: it comes from its issuer, over TLS.
+    /// The ID token. Its signature is not verified, because it was received directly from its issuer over TLS.
     pub id_token: Zeroizing<String>,
-    /// The next refresh token, if there is one. The earlier one stays valid.
+    /// A new refresh token, if the server issued one. The previous refresh token remains valid.
     pub refresh_token: Option<Zeroizing<String>>,
 }
 
-/// Returns the URL of the server where people sign in to Azure: that of the variable `AZURE_AUTHORITY_HOST`, or the one of
-/// the public cloud.
+/// Returns the authority URL at which users sign in to Azure: `AZURE_AUTHORITY_HOST` if it is set, and otherwise the
+/// public cloud's URL.
 ///
 /// # Errors
-/// [`SignerError::Refused`] for a variable that names no safe server.
+/// Returns [`SignerError::Refused`] if the variable specifies an insecure URL.
 pub fn sign_in_server() -> Result<String> {
     authority(&|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
 }
 
 impl RefreshToken {
-    /// Requests new tokens.
+    /// Exchanges the refresh token for new tokens.
     ///
     /// # Errors
-    /// [`SignerError::Refused`] if the person has to sign in again, and [`SignerError::Unreachable`] or
-    /// [`SignerError::Overloaded`] if a later attempt can succeed. No error contains a token.
+    /// Returns [`SignerError::Refused`] if the user must sign in again, or [`SignerError::Unreachable`] or
+    /// [`SignerError::Overloaded`] if a retry may succeed. Errors never contain a token.
     pub async fn redeem(self) -> Result<RenewedSignIn> {
         http::run(async move { redeem(&self).await }).await
     }

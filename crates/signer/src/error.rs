@@ -2,72 +2,72 @@
 
 use std::{fmt::Debug, path::PathBuf};
 
-/// Why a key cannot be used. No text contains a PIN, a token of a cloud, or key material.
+/// An error from using an external key. Messages never contain a PIN, a cloud access token or key material.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum SignerError {
-    /// The reference is malformed.
+    /// The key reference is malformed.
     #[error("invalid key reference {reference:?}: {why}")]
     Reference {
-        /// The given reference, without a PIN.
+        /// The key reference as supplied, with any PIN removed.
         reference: String,
-        /// The part that is wrong.
+        /// Description of the invalid part.
         why: String,
     },
     /// The PKCS#11 module cannot be loaded.
     #[error("cannot use the PKCS#11 module {}: {why}", module.display())]
     Module {
-        /// The shared library.
+        /// Path of the module's shared library.
         module: PathBuf,
-        /// The reason.
+        /// Description of the failure.
         why: String,
     },
-    /// The token, key or certificate does not exist, or several match.
+    /// The token, key or certificate does not exist, or the reference matches more than one.
     #[error("{0}")]
     NotFound(String),
-    /// The PIN was refused, or is missing.
+    /// The PIN is missing or was rejected.
     #[error("the PIN for token {token:?} {why}")]
     Pin {
-        /// The label of the token.
+        /// Label of the PKCS#11 token.
         token: String,
-        /// The reason, and the tries that are left as far as the token tells.
+        /// Description of the problem, including the remaining attempts if the token reports them.
         why: String,
     },
-    /// The key exists, but not for this purpose.
+    /// The key exists but cannot be used for this operation.
     #[error("{key} cannot be used for this operation: {why}")]
     Unsuitable {
-        /// The reference of the key.
+        /// The key reference.
         key: String,
-        /// The reason.
+        /// Why the key cannot be used.
         why: String,
     },
-    /// The token or vault does not answer.
+    /// The token or vault did not respond.
     #[error("{key} did not respond: {why}")]
     Unreachable {
-        /// The reference of the key, or the address.
+        /// The key reference or the server's URL.
         key: String,
-        /// The reason.
+        /// Description of the failure.
         why: String,
     },
-    /// The vault has too many requests, and the time until it takes the next one is longer than the caller can wait.
+    /// The vault is throttling requests, and the required delay is longer than the caller can wait.
     #[error("{key} is overloaded ({why}). Try again in {seconds} seconds")]
     Overloaded {
-        /// The address of the vault, or the sign-in.
+        /// The vault's URL or the name of the identity provider.
         key: String,
-        /// The answer of the vault.
+        /// The error message from the server's response.
         why: String,
-        /// The time to wait.
+        /// Number of seconds to wait before retrying.
         seconds: u64,
     },
-    /// The token or vault refuses the operation.
+    /// The token or vault rejected the operation.
     #[error("{key} was refused: {why}")]
     Refused {
-        /// The reference of the key, or the operation.
+        /// The key reference or the name of the operation.
         key: String,
-        /// The answer of the token or vault.
+        /// The error message from the token or vault.
         why: String,
     },
 }
 
-/// The result of everything that can fail here.
+/// A result whose default error type is [`SignerError`].
 pub type Result<T, E = SignerError> = std::result::Result<T, E>;

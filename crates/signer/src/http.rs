@@ -1,4 +1,4 @@
-//! Requests to vaults and providers of tokens, from async and from blocking callers.
+//! HTTP client for key vaults and token providers, usable from both async and blocking code.
 
 use std::{
     sync::{LazyLock, mpsc},
@@ -16,19 +16,19 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::{Result, SignerError};
 
-/// Time limit of a request.
+/// Timeout for a single request.
 const TIMEOUT: Duration = Duration::from_secs(8);
-/// Longest response, in bytes. Certificates and tokens are much shorter.
+/// Maximum size of a response, in bytes. Certificates and tokens are much smaller.
 const MAX_RESPONSE_BYTES: usize = 1 << 18;
-/// Pause after the first refusal of an overloaded service. Each further one is twice as long, as the throttling guidance of Azure
-/// Key Vault asks.
+/// Delay before the first retry when a service is overloaded. The delay doubles with each retry, as Azure Key Vault's
+/// throttling guidance recommends.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
-/// Longest sum of the pauses, for callers that set no limit: 1, 2, 4 and 8 seconds. Key Vault counts requests in windows of ten
-/// seconds.
+/// Default limit on the total backoff, which allows delays of 1, 2, 4 and 8 seconds. Key Vault's rate limits use
+/// ten-second windows.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
 const MAX_SHOWN_CHARS: usize = 300;
 
-/// Runs all requests, so that they share connections. `None` if the system gave no thread.
+/// Runtime on which all requests run, so that they share connections. `None` if its thread could not be spawned.
 static RUNTIME: LazyLock<Option<Runtime>> = LazyLock::new(|| {
     Builder::new_multi_thread()
         .worker_threads(1)
@@ -38,12 +38,12 @@ static RUNTIME: LazyLock<Option<Runtime>> = LazyLock::new(|| {
         .ok()
 });
 
-/// The client for the internet, and the one for this machine, which uses no proxy.
+/// Two HTTP clients: one for remote servers, and one without a proxy for loopback URLs.
 static CLIENTS: LazyLock<Result<[Client; 2], String>> = LazyLock::new(|| {
     let client = |uses_proxy| {
         let tls = net::proxy::tls_for_public_servers().map_err(|why| why.to_string())?;
-        // Vaults want the type to be named (Azure Key Vault, Authentication, requests and responses). A server that is told no
-        // encoding may choose any (RFC 9110 section 12.5.3).
+        // Vaults require an explicit `Accept` type (see "Authentication, requests and responses" in the Azure Key Vault
+        // documentation). Without `Accept-Encoding`, a server can choose any encoding (RFC 9110 section 12.5.3).
         let headers = HeaderMap::from_iter([
             (ACCEPT, HeaderValue::from_static("application/json")),
             (ACCEPT_ENCODING, HeaderValue::from_static("identity")),
@@ -62,12 +62,13 @@ static CLIENTS: LazyLock<Result<[Client; 2], String>> = LazyLock::new(|| {
     Ok([client(true)?, client(false)?])
 });
 
-/// Returns whether a secret can be sent to an address: `https://HOST`, or `http://127.0.0.1:PORT` on this machine.
+/// Returns whether a secret can be sent to `url`, which must be `https://HOST` or the loopback URL
+/// `http://127.0.0.1:PORT`.
 pub(crate) fn is_safe_for_secrets(url: &str) -> bool {
     url.starts_with("https://") || url.starts_with("http://127.0.0.1:")
 }
 
-/// Runs `work` on the runtime of this module, and blocks until it is done.
+/// Runs `work` on this module's runtime and blocks until it completes.
 pub(crate) fn wait<T: Send + 'static>(work: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
     let (sender, receiver) = mpsc::sync_channel(1);
     runtime()?.spawn(async move {
@@ -76,7 +77,7 @@ pub(crate) fn wait<T: Send + 'static>(work: impl Future<Output = Result<T>> + Se
     receiver.recv().map_err(|_| internal("the request task panicked"))?
 }
 
-/// Runs `work` on the runtime of this module, from any other runtime.
+/// Runs `work` on this module's runtime. Can be awaited from any other runtime.
 pub(crate) async fn run<T: Send + 'static>(work: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
     runtime()?
         .spawn(work)
@@ -95,16 +96,16 @@ fn internal(why: &str) -> SignerError {
     }
 }
 
-/// A response with any status.
+/// A buffered HTTP response, which can have any status code.
 pub(crate) struct HttpAnswer {
     pub(crate) status: StatusCode,
-    /// The header `WWW-Authenticate`.
+    /// The `WWW-Authenticate` header.
     pub(crate) challenge: Option<String>,
     body: Zeroizing<Vec<u8>>,
 }
 
 impl HttpAnswer {
-    /// Returns the JSON body of a success.
+    /// Parses the body of a successful response as JSON. `from` identifies the server in errors.
     pub(crate) fn json(&self, from: &str) -> Result<Value> {
         let malformed = |_| SignerError::Refused {
             key: from.into(),
@@ -113,17 +114,19 @@ impl HttpAnswer {
         serde_json::from_slice(&self.body).map_err(malformed)
     }
 
-    /// Returns a text in the JSON body.
+    /// Returns the string at a JSON pointer in the response body.
     pub(crate) fn text(&self, pointer: &str) -> Option<String> {
         let body: Value = serde_json::from_slice(&self.body).ok()?;
         body.pointer(pointer).and_then(Value::as_str).map(str::to_owned)
     }
 
-    /// Returns the error text of a refusal: code and message of Azure's services, or the beginning of the body.
+    /// Returns the message of an error response: the Azure error code and message if present, and otherwise the start
+    /// of the body.
     pub(crate) fn error(&self) -> String {
         let body: Value = serde_json::from_slice(&self.body).unwrap_or_default();
         let text = |pointer| body.pointer(pointer).and_then(Value::as_str);
-        // Vaults answer {"error": {"code", "message"}}, the sign-in {"error", "error_description"}.
+        // Vaults respond with `{"error": {"code", "message"}}`, whereas identity providers respond with
+        // `{"error", "error_description"}`.
         let code = text("/error/code").or_else(|| text("/error"));
         let message = text("/error/message").or_else(|| text("/error_description"));
         let said = match (code, message) {
@@ -137,18 +140,18 @@ impl HttpAnswer {
     }
 }
 
-/// Shortens a foreign text to one line without control characters.
+/// Truncates untrusted text to a single short line without control characters.
 pub(crate) fn one_line(text: &str) -> String {
     let line = text.trim().lines().next().unwrap_or_default();
     line.chars().filter(|c| !c.is_control()).take(MAX_SHOWN_CHARS).collect()
 }
 
-/// Sends a request, again if the service is overloaded: after growing pauses, which add up to `patience` at most, and never earlier
-/// than the service allows. The requests of this crate have no effect that a repetition would double. `to` names the service in
-/// errors.
+/// Sends a request, and retries with exponential backoff while the service is overloaded. The delays add up to at most
+/// `patience`, and are never shorter than the service asks for. All requests in this crate are safe to repeat. `to`
+/// identifies the service in errors.
 ///
 /// # Errors
-/// [`SignerError::Overloaded`] at once if the next pause would be too long.
+/// Returns [`SignerError::Overloaded`] immediately if the next delay would exceed the remaining `patience`.
 pub(crate) async fn send(
     to: &str,
     is_local: bool,

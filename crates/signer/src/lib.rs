@@ -1,11 +1,12 @@
-//! Signing keys that stay outside the process: in PKCS#11 tokens and in Azure Key Vault.
+//! Signing keys held outside the process, in PKCS#11 tokens or Azure Key Vault.
 //!
-//! An [`ExternalKey`] signs where it is stored; no private key is ever read. Its calls block for as long as the token or
-//! the vault takes, which may include a person who touches a button. Async callers therefore sign on another thread.
+//! An [`ExternalKey`] signs inside its key store, so the private key is never read. Calls block until the token or
+//! vault responds, which can include waiting for a user to touch a button. Async code should therefore sign on a
+//! separate thread.
 //!
-//! A [`KeyReference`] names such a key, and [`open`] opens it. [`azure_token`] returns tokens for Azure, and a
-//! [`RefreshToken`] renews the sign-in of a person. An [`Application`] of Entra and a [`ServiceAccount`] of Google get tokens with a
-//! credential of their own.
+//! A [`KeyReference`] identifies an external key, and [`open`] opens it. [`azure_token`] returns Azure access tokens,
+//! and a [`RefreshToken`] renews a user's sign-in. An Entra [`Application`] and a Google [`ServiceAccount`] obtain
+//! access tokens with their own credentials.
 
 #![warn(missing_docs)]
 
@@ -35,20 +36,20 @@ pub use azure::{
 pub use google::ServiceAccount;
 pub use reference::{KeyReference, TokenReference, VaultReference};
 
-/// An ECDSA key that signs without revealing its private part.
+/// An ECDSA key that can sign without exposing the private key.
 pub trait ExternalKey: Send + Sync + Debug {
     /// Returns the public key.
     fn public(&self) -> &PublicKey;
 
-    /// Signs a message with the hash of the curve. Blocks until the signature is there. The signature is r ‖ s, each as
-    /// long as the order of the curve.
+    /// Signs a message, using the hash function that matches the key's curve. Blocks until the key store responds. The
+    /// signature is r ‖ s, where each half has the byte length of the curve order.
     ///
     /// # Errors
     /// See [`SignerError`].
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>>;
 
-    /// As [`Self::sign`], for a caller that gives up after `limit`, as a server does during a TLS handshake. An overloaded vault is
-    /// waited for only as long.
+    /// Like [`Self::sign`], but waits at most `limit` for an overloaded vault. Use this when the peer will time out, as
+    /// a server does during a TLS handshake.
     ///
     /// # Errors
     /// See [`SignerError`].
@@ -57,11 +58,11 @@ pub trait ExternalKey: Send + Sync + Debug {
         self.sign(message)
     }
 
-    /// Derives the secret that this key shares with another one on the same curve (ECDH), by which messages to the owner
-    /// are decrypted. Blocks like [`Self::sign`].
+    /// Derives an ECDH shared secret with `peer`, which must be on the same curve. The secret is used to decrypt
+    /// messages sent to the key's owner. Blocks like [`Self::sign`].
     ///
     /// # Errors
-    /// [`SignerError::Unsuitable`] where keys can only sign.
+    /// Returns [`SignerError::Unsuitable`] if the key store only supports signing.
     fn agree(&self, peer: &PublicKey) -> Result<Zeroizing<Vec<u8>>> {
         let _ = peer;
         let why = "its key store does not support key agreement, which is required for decryption".into();
@@ -72,23 +73,23 @@ pub trait ExternalKey: Send + Sync + Debug {
     }
 }
 
-/// Returns the PIN of a token, or the reason why there is none. Called only if the token needs one and the reference names
-/// no file with it.
+/// A callback that returns a PKCS#11 token's PIN, or the reason why no PIN is available. It is called only if the token
+/// requires a PIN and the key reference does not specify a PIN file.
 pub type AskPin<'a> = &'a dyn Fn() -> Result<Zeroizing<String>, String>;
 
-/// A key that is ready to sign.
+/// An opened external key that is ready to sign.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct OpenKey {
-    /// The key.
+    /// Handle for signing with the key.
     pub key: Arc<dyn ExternalKey>,
-    /// Its certificate, if that is in the same place.
+    /// The key's certificate, if it is in the same token or vault.
     pub certificate: Option<Certificate>,
-    /// Reference that names the same key for ever: in a vault, with its version.
+    /// A stable reference that always identifies this key. For a vault key, it includes the version.
     pub reference: KeyReference,
 }
 
-/// Opens a key. Blocks, as the key does.
+/// Opens an external key. Blocks until the token or vault responds.
 ///
 /// # Errors
 /// See [`SignerError`].
@@ -99,10 +100,11 @@ pub fn open(reference: &KeyReference, pin: AskPin<'_>) -> Result<OpenKey> {
     }
 }
 
-/// Generates a key on P-384 in a token or vault, which never releases it.
+/// Generates a non-exportable P-384 key in a token or vault.
 ///
 /// # Errors
-/// See [`SignerError`]; [`SignerError::Unsuitable`] if there is a key already, which is never replaced.
+/// See [`SignerError`]. Returns [`SignerError::Unsuitable`] if the key already exists, because existing keys are never
+/// replaced.
 pub fn generate(reference: &KeyReference, pin: AskPin<'_>) -> Result<OpenKey> {
     match reference {
         KeyReference::Token(reference) => token::generate(reference, pin),
@@ -110,7 +112,7 @@ pub fn generate(reference: &KeyReference, pin: AskPin<'_>) -> Result<OpenKey> {
     }
 }
 
-/// Returns the certificate in a token or vault. Needs no PIN.
+/// Reads a certificate from a token or vault. Does not require a PIN.
 ///
 /// # Errors
 /// See [`SignerError`].
@@ -121,8 +123,9 @@ pub fn certificate(reference: &KeyReference) -> Result<Certificate> {
     }
 }
 
-/// Returns a reference that names the same key or certificate for ever. In a vault, one without a version means the newest version,
-/// and a vault makes new ones by itself, for example of a certificate that expires. Needs no PIN.
+/// Returns a stable reference that always identifies the same key or certificate. A vault reference without a version
+/// means the latest version, and vaults create new versions automatically, for example when a certificate expires. Does
+/// not require a PIN.
 ///
 /// # Errors
 /// See [`SignerError`].
@@ -133,7 +136,8 @@ pub fn resolve(reference: &KeyReference) -> Result<KeyReference> {
     }
 }
 
-/// Lists the versions of a key or certificate in a vault, the newest first and at most 16. Empty for a token, which has none.
+/// Lists up to 16 versions of a key or certificate in a vault, newest first. Returns an empty list for a PKCS#11 token,
+/// which has no versions.
 ///
 /// # Errors
 /// See [`SignerError`].

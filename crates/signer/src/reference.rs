@@ -1,4 +1,5 @@
-//! References to keys and certificates. They stand where the path of a file may stand, for example in a profile.
+//! References to external keys and certificates. A reference can be used in place of a key file path, for example in a
+//! profile.
 
 mod pkcs11_uri;
 mod vault_id;
@@ -9,7 +10,7 @@ use crate::{Result, SignerError};
 pub use pkcs11_uri::TokenReference;
 pub use vault_id::VaultReference;
 
-/// The place of a key, and often of its certificate.
+/// The location of an external key, and often also of its certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum KeyReference {
@@ -20,10 +21,10 @@ pub enum KeyReference {
 }
 
 impl KeyReference {
-    /// Parses a reference. Returns `None` for the path of a file.
+    /// Parses `path` as a key reference. Returns `None` if it is an ordinary file path.
     ///
     /// # Errors
-    /// [`SignerError::Reference`] in the inner result. The error never contains a PIN.
+    /// The inner result is [`SignerError::Reference`] if the reference is malformed. The error never contains a PIN.
     #[must_use]
     pub fn parse(path: &Path) -> Option<Result<Self>> {
         let text = path.to_str()?;
@@ -35,7 +36,8 @@ impl KeyReference {
         }
     }
 
-    /// Returns whether the reference means the newest version of a key or certificate in a vault, which can be another one tomorrow.
+    /// Returns whether this is a vault reference without a version. Such a reference resolves to the latest version, so
+    /// the key that it identifies can change.
     #[must_use]
     pub fn follows_versions(&self) -> bool {
         matches!(self, Self::Vault(vault) if vault.version.is_none())
@@ -51,7 +53,7 @@ impl fmt::Display for KeyReference {
     }
 }
 
-/// Returns the error of a malformed reference.
+/// Builds the error for a malformed reference, with secrets redacted.
 fn malformed(text: &str, why: impl Into<String>) -> SignerError {
     SignerError::Reference {
         reference: without_secrets(text),
@@ -59,7 +61,7 @@ fn malformed(text: &str, why: impl Into<String>) -> SignerError {
     }
 }
 
-/// Attributes that contain no secret. Others are shown without their value.
+/// PKCS#11 URI attributes that never contain a secret. Errors omit the values of all other attributes.
 const SHOWN: [&str; 8] = [
     "token",
     "manufacturer",
@@ -71,8 +73,8 @@ const SHOWN: [&str; 8] = [
     "type",
 ];
 
-/// Shortens a reference for an error: without its query, without the credentials of a URL, and with the values of known
-/// attributes only, since any other one may be a PIN.
+/// Redacts a reference for use in an error. Removes the query, any URL credentials and the values of unknown
+/// attributes, any of which could be a PIN.
 fn without_secrets(text: &str) -> String {
     let text = text.split(['?', '#']).next().unwrap_or_default();
     let shown = match text.split_once("://") {

@@ -27,25 +27,25 @@ use objects::PublicKeys;
 type Called<T> = cryptoki::error::Result<T>;
 type SharedSession = Arc<Mutex<Option<KeySession>>>;
 
-/// The sessions of all keys, by reference. They stay open: a module may crash if another thread closes a session while the
-/// process exits.
+/// The PKCS#11 session of each opened key, keyed by reference. Sessions are held here so that they stay open, because a
+/// module can crash if another thread closes a session while the process is exiting.
 static SESSIONS: Mutex<BTreeMap<String, SharedSession>> = Mutex::new(BTreeMap::new());
 
-/// A private key in a token. Sessions end when the token is removed or another program logs out; the next signature opens a
-/// new one.
+/// A private key in a PKCS#11 token. Its session ends if the token is removed or another program logs out, in which
+/// case the next signature opens a new session.
 #[derive(Debug)]
 struct TokenKey {
     module: Pkcs11,
     reference: TokenReference,
     public: PublicKey,
-    /// The accepted PIN; `None` if the token did not need one.
+    /// The PIN that the token accepted, or `None` if it did not require one.
     pin: Option<Pin>,
-    /// Whether the token wants the PIN for each signature.
+    /// Whether the token requires the PIN for every signature (`CKA_ALWAYS_AUTHENTICATE`).
     asks_always: bool,
     session: SharedSession,
 }
 
-/// A PIN, which is never printed.
+/// A token PIN, which is redacted in `Debug` output.
 #[derive(Clone, PartialEq, Eq)]
 struct Pin(Zeroizing<String>);
 
@@ -61,16 +61,16 @@ impl Pin {
     }
 }
 
-/// A session that can use the key.
+/// An open session together with the handle of the private key.
 #[derive(Debug)]
 struct KeySession {
     session: Session,
     key: ObjectHandle,
-    /// The token wants the PIN for each signature.
+    /// Whether the token requires the PIN for every signature.
     asks_always: bool,
 }
 
-/// Opens a key, with its certificate if the token has one.
+/// Opens a key, and also loads its certificate if the token contains one.
 pub(crate) fn open(reference: &TokenReference, pin: AskPin<'_>) -> Result<OpenKey> {
     let module = module::load(&reference.module)?;
     let (session, pin) = module::log_in(&module, reference, Access::Read, &|| module::pin_of(reference, pin))?;
@@ -101,7 +101,7 @@ pub(crate) fn open(reference: &TokenReference, pin: AskPin<'_>) -> Result<OpenKe
     })
 }
 
-/// Generates a key.
+/// Generates a new key in the token.
 pub(crate) fn generate(reference: &TokenReference, pin: AskPin<'_>) -> Result<OpenKey> {
     let Some(label) = &reference.object else {
         return Err(unsuitable(
@@ -112,7 +112,7 @@ pub(crate) fn generate(reference: &TokenReference, pin: AskPin<'_>) -> Result<Op
     let module = module::load(&reference.module)?;
     let (session, pin) = module::log_in(&module, reference, Access::Write, &|| module::pin_of(reference, pin))?;
     let refused = |why| explain(reference, &why);
-    // Two keys with one label or one id could not be told apart by it any more.
+    // Reject a duplicate label or ID, which would no longer identify a single key.
     for (part, what) in reference.parts() {
         let taken = objects::private_keys(&session, &part).map_err(refused)?;
         if !taken.is_empty() {
@@ -132,7 +132,7 @@ pub(crate) fn generate(reference: &TokenReference, pin: AskPin<'_>) -> Result<Op
     };
     objects::generate(&session, label, &id).map_err(refused)?;
     drop(session);
-    // The same PIN as before, so that nobody is asked twice.
+    // Reuse the PIN, so that the user is not prompted twice.
     let again = || {
         pin.as_ref()
             .map(|pin| pin.0.clone())
@@ -141,7 +141,7 @@ pub(crate) fn generate(reference: &TokenReference, pin: AskPin<'_>) -> Result<Op
     open(&reference.with_id(id), &again)
 }
 
-/// Reads a certificate, without a PIN.
+/// Reads a certificate from the token without logging in.
 pub(crate) fn certificate(reference: &TokenReference) -> Result<Certificate> {
     let module = module::load(&reference.module)?;
     let (slot, info) = module::find(&module, reference)?;
@@ -193,7 +193,8 @@ impl KeySession {
         })
     }
 
-    /// Returns the public key. Where several keys have one id, a signature tells which public key belongs to this one.
+    /// Returns the public key for this private key. If several keys share an ID, a test signature determines which
+    /// public key matches.
     fn public_key(&self, reference: &TokenReference, pin: Option<&Pin>) -> Result<PublicKey> {
         let refused = |why| explain(reference, &why);
         let PublicKeys { found, is_certain } = objects::public_keys(&self.session, self.key).map_err(refused)?;
@@ -227,9 +228,10 @@ impl KeySession {
             Curve::P384 => Mechanism::EcdsaSha384,
             Curve::P521 => Mechanism::EcdsaSha512,
         };
-        // The login has to come between C_SignInit and the signature, and cryptoki offers that in parts only. The standard has parts
-        // for mechanisms that hash (PKCS #11 v2.40, table 3). Most modules take them for the others, too, and some forget what they
-        // have hashed when they are asked for the length of the signature, as tpm2-pkcs11 1.9 does. So those come last.
+        // The login must happen between `C_SignInit` and the signature, which cryptoki allows only for multi-part
+        // signing. The standard defines multi-part signing for the hashing mechanisms (PKCS #11 v2.40, table 3), but
+        // most modules also accept it for plain ECDSA. Try the hashing mechanisms last, because some modules, such as
+        // tpm2-pkcs11 1.9, lose their hash state when queried for the signature length.
         let first = match self.sign_in_parts(&Mechanism::Ecdsa, &hash, pin) {
             Err(why) if is_unsupported(&why) => why,
             signed => return signed,
@@ -240,7 +242,8 @@ impl KeySession {
         }
     }
 
-    /// Signs with a key that wants the PIN each time.
+    /// Signs with a multi-part operation and a context-specific login, for keys that require the PIN for every
+    /// signature.
     fn sign_in_parts(&self, mechanism: &Mechanism<'_>, data: &[u8], pin: Option<&Pin>) -> Called<Vec<u8>> {
         self.session.sign_init(mechanism, self.key)?;
         self.session
@@ -271,7 +274,7 @@ impl KeySession {
 }
 
 impl TokenKey {
-    /// Uses the key, in a new session if the last one has ended.
+    /// Runs `work` with the key's session, and opens a new session if the previous one has ended.
     fn with_session<T>(&self, work: impl Fn(&KeySession) -> Called<T>) -> Result<T> {
         let mut session = self.session.lock().unwrap_or_else(PoisonError::into_inner);
         loop {
@@ -281,7 +284,7 @@ impl TokenKey {
             };
             match work(&open) {
                 Err(Error::Pkcs11(why, _)) if has_ended(why) && !is_new => {}
-                // The session goes, since the signature that was begun would keep it from the next one.
+                // Drop the session, because its unfinished signing operation would block the next signature.
                 Err(why @ Error::Pkcs11(_, Function::Login)) => {
                     return Err(module::refused(&self.module, &self.reference, self.pin.as_ref(), &why));
                 }
@@ -315,7 +318,7 @@ impl ExternalKey for TokenKey {
         }
         let curve = self.public.curve();
         let signature = self.with_session(|session| session.sign(curve, message, self.pin.as_ref()))?;
-        // Another token with the same label may have taken the place of this one.
+        // Verify the signature, because the token may have been replaced by another with the same label.
         let wrong = |_| unsuitable(&self.reference, "the signature does not match the public key");
         self.public.verify(message, &signature).map_err(wrong)?;
         Ok(signature)
@@ -332,7 +335,7 @@ impl ExternalKey for TokenKey {
     }
 }
 
-/// Returns whether a module cannot sign in this way.
+/// Returns whether an error means that the module does not support this signing method.
 fn is_unsupported(why: &Error) -> bool {
     matches!(
         why,
@@ -343,7 +346,7 @@ fn is_unsupported(why: &Error) -> bool {
     )
 }
 
-/// Returns whether an error means that the session is over, while the token may be there (again).
+/// Returns whether an error means that the session is no longer valid, although a new session may succeed.
 fn has_ended(why: RvError) -> bool {
     matches!(
         why,

@@ -1,7 +1,8 @@
-//! Keys in Azure Key Vault and Managed HSM, which sign there: only digests and signatures are sent.
+//! Keys in Azure Key Vault and Managed HSM. Signing happens in the vault, so only digests and signatures are
+//! transmitted.
 //!
-//! A key or certificate can have several versions, and each version is another key. A reference without a version means the newest
-//! one at the time of the request, so [`resolve`] makes one that stays the same.
+//! A key or certificate can have several versions, each of which is a different key. A reference without a version
+//! means the latest version at the time of the request. Use [`resolve`] to pin it.
 
 use std::{
     collections::BTreeMap,
@@ -16,28 +17,28 @@ use serde_json::{Value, json};
 
 use crate::{ExternalKey, KeyReference, OpenKey, Result, SignerError, VaultReference, azure, http as client};
 
-/// Most earlier versions that are compared.
+/// Maximum number of key versions that are listed for comparison.
 const MAX_VERSIONS: usize = 16;
 
-/// Most pages of a list of versions that are read, with 25 versions in each.
+/// Maximum number of pages to read when listing versions. Each page holds 25 versions.
 const MAX_PAGES: usize = 40;
 
 const API: &str = "api-version=7.4";
 
-/// Sent to emulators, which want some token.
+/// Placeholder bearer token for emulators, which require a token but accept any value.
 const EMULATOR_TOKEN: &str = "emulator";
 
-/// The tenants of vaults that belong to another one than the present sign-in, by address.
+/// Maps a vault's base URL to its tenant, for vaults in a different tenant from the current Azure login.
 static TENANTS: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
 
-/// A key of a certain version.
+/// A specific version of a key in a vault.
 #[derive(Debug)]
 struct VaultKey {
     reference: VaultReference,
     public: PublicKey,
 }
 
-/// Opens a key, or the key of a certificate.
+/// Opens a vault key, or the key that belongs to a vault certificate.
 pub(crate) fn open(reference: &VaultReference) -> Result<OpenKey> {
     if !reference.is_certificate {
         let key = from_answer(reference, &read(reference)?)?;
@@ -65,7 +66,7 @@ pub(crate) fn open(reference: &VaultReference) -> Result<OpenKey> {
     })
 }
 
-/// Returns a certificate.
+/// Fetches a certificate from the vault.
 pub(crate) fn certificate(reference: &VaultReference) -> Result<Certificate> {
     if !reference.is_certificate {
         return Err(unsuitable(
@@ -76,7 +77,7 @@ pub(crate) fn certificate(reference: &VaultReference) -> Result<Certificate> {
     certificate_in(reference, &read(reference)?)
 }
 
-/// Returns the reference to the version that `reference` means now.
+/// Pins `reference` to the version that it currently refers to.
 pub(crate) fn resolve(reference: &VaultReference) -> Result<VaultReference> {
     match reference.version {
         Some(_) => Ok(reference.clone()),
@@ -84,7 +85,8 @@ pub(crate) fn resolve(reference: &VaultReference) -> Result<VaultReference> {
     }
 }
 
-/// Lists the versions of a key or certificate, the newest first. The vault lists them in no order of time, so all pages are read.
+/// Lists the versions of a key or certificate, newest first. The vault does not list versions chronologically, so all
+/// pages must be read.
 pub(crate) fn versions(reference: &VaultReference) -> Result<Vec<VaultReference>> {
     let newest = VaultReference {
         version: None,
@@ -107,7 +109,7 @@ pub(crate) fn versions(reference: &VaultReference) -> Result<Vec<VaultReference>
     Ok(versions.into_iter().map(|(_, version)| version).collect())
 }
 
-/// Reads a page of versions, each with its time of creation.
+/// Parses one page of a version list into creation times and references.
 fn versions_in(reference: &VaultReference, answer: &Value) -> Vec<(Option<i64>, VaultReference)> {
     let listed = answer.get("value").and_then(Value::as_array).into_iter().flatten();
     let versions = listed.filter_map(|one| {
@@ -123,19 +125,19 @@ fn versions_in(reference: &VaultReference, answer: &Value) -> Vec<(Option<i64>, 
     versions.collect()
 }
 
-/// Returns the parameters of the request for the next page. The address in the link is not used, since the vault must not choose
-/// where the token is sent.
+/// Returns the query parameters for the next page, if there is one. The rest of `nextLink` is ignored, because the
+/// vault must not control where the access token is sent.
 fn next_page(answer: &Value) -> Option<String> {
     let (_, query) = answer.get("nextLink")?.as_str()?.split_once('?')?;
     let parameters = query
         .split('&')
         .filter(|parameter| !parameter.starts_with("api-version="));
     let parameters: String = parameters.map(|parameter| format!("&{parameter}")).collect();
-    // Without any this would be the first page again.
+    // A request without parameters would fetch the first page again.
     Some(parameters).filter(|parameters| !parameters.is_empty())
 }
 
-/// Creates a key.
+/// Creates a new key in the vault.
 pub(crate) fn generate(reference: &VaultReference) -> Result<OpenKey> {
     if reference.is_certificate || reference.version.is_some() {
         return Err(unsuitable(
@@ -169,7 +171,7 @@ fn read(reference: &VaultReference) -> Result<Value> {
     VaultRequest::get(reference, "").call()
 }
 
-/// Returns the reference to the version that the vault has sent.
+/// Returns a reference to the version that the vault returned in its response.
 fn version_in(reference: &VaultReference, answer: &Value) -> Result<VaultReference> {
     let pointer = if reference.is_certificate { "/id" } else { "/key/kid" };
     let id = answer.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
@@ -181,7 +183,8 @@ fn version_in(reference: &VaultReference, answer: &Value) -> Result<VaultReferen
     version.ok_or_else(|| unsuitable(reference, "the vault did not return the key version"))
 }
 
-/// Reads the public key and the version, which later signatures use even if there is a newer one by then.
+/// Parses the public key and version from a vault response. Later signatures use this version even if a newer one has
+/// been created.
 fn from_answer(reference: &VaultReference, answer: &Value) -> Result<VaultKey> {
     let jwk = answer.get("key").unwrap_or(&Value::Null);
     let text = |name| jwk.get(name).and_then(Value::as_str);
@@ -268,19 +271,19 @@ fn unsuitable(reference: &VaultReference, why: impl ToString) -> SignerError {
     }
 }
 
-// Requests: their sign-in, and the reasons of a refusal.
+// Vault requests: authentication and error reporting.
 
-/// An operation of a key or certificate.
+/// A request for an operation on a vault key or certificate.
 #[derive(Debug)]
 struct VaultRequest {
     reference: VaultReference,
     method: Method,
-    /// Path below the key or certificate, such as `/sign`.
+    /// Path relative to the key or certificate, such as `/sign`.
     operation: &'static str,
-    /// Further parameters of the query, each after an ampersand.
+    /// Additional query parameters, each preceded by `&`.
     parameters: String,
     body: Option<Value>,
-    /// Longest sum of the pauses while the vault is overloaded.
+    /// Maximum total backoff while the vault is overloaded.
     patience: Duration,
 }
 
@@ -305,14 +308,14 @@ impl VaultRequest {
         }
     }
 
-    /// Sends the request, and returns the JSON of the answer. Blocks.
+    /// Sends the request and returns the JSON response. Blocks until it completes.
     fn call(self) -> Result<Value> {
         client::wait(async move {
             let mut answer = self.send().await?;
             if answer.status == StatusCode::UNAUTHORIZED
                 && let Some(scope) = self.reference.scope
             {
-                // The token may have been revoked, or have come from another tenant than that of the vault.
+                // The access token may have been revoked, or issued by a tenant other than the vault's.
                 let issuer = azure::forget(scope, self.tenant().as_deref());
                 let wanted = answer.challenge.as_deref().and_then(azure::tenant_in);
                 if let Some(wanted) = wanted.filter(|wanted| issuer.as_deref() != Some(wanted)) {
@@ -325,7 +328,7 @@ impl VaultRequest {
         })
     }
 
-    /// Limits the time that an overloaded vault is waited for.
+    /// Limits the total time spent waiting for an overloaded vault.
     fn within(self, limit: Duration) -> Self {
         Self {
             patience: limit.min(client::PATIENCE),
@@ -333,7 +336,7 @@ impl VaultRequest {
         }
     }
 
-    /// Returns the tenant of the vault, if it is not that of the sign-in.
+    /// Returns the vault's tenant if it differs from the tenant of the current Azure login.
     fn tenant(&self) -> Option<String> {
         TENANTS
             .lock()
@@ -381,8 +384,8 @@ impl VaultRequest {
         }
     }
 
-    /// Returns the remedy for a refusal with status 403, which can be about the caller's roles, its address, or the state of the
-    /// key.
+    /// Returns advice for an HTTP 403 response, which can be caused by the caller's roles, the caller's IP address or
+    /// the key's state.
     fn remedy(&self, answer: &client::HttpAnswer) -> String {
         let message = answer.text("/error/message").unwrap_or_default();
         let cause = answer.text("/error/innererror/code").unwrap_or_default();
@@ -411,7 +414,7 @@ impl VaultRequest {
         }
     }
 
-    /// Returns the least role that permits the operation.
+    /// Returns the least privileged Azure role that permits this operation.
     fn role(&self) -> &'static str {
         match self.operation {
             _ if self.reference.is_hsm() => "Managed HSM Crypto User, which is a local role on the HSM",

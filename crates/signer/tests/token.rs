@@ -1,4 +1,4 @@
-//! Keys in tokens of SoftHSM2.
+//! Tests for keys in PKCS#11 tokens, using SoftHSM2.
 
 #![allow(
     clippy::unwrap_used,
@@ -25,12 +25,13 @@ use cryptoki::{
 };
 use signer::{KeyReference, OpenKey, Result, SignerError};
 
-/// Path of SoftHSM2, if it is not where Debian has it.
+/// Environment variable that overrides Debian's default path to the SoftHSM2 module.
 const MODULE: &str = "CGS_SOFTHSM2";
 const CONFIGURATION: &str = "SOFTHSM2_CONF";
 const PIN: &str = "864213";
 
-/// Runs `test` in a process of its own, since SoftHSM2 reads its configuration, which names the directory of the tokens, once.
+/// Runs `test` in a child process, because SoftHSM2 reads its configuration, including the token directory, only once
+/// per process.
 fn alone(name: &str, test: impl FnOnce(&Token)) {
     let module = env::var_os(MODULE).map_or_else(|| PathBuf::from("/usr/lib/softhsm/libsofthsm2.so"), PathBuf::from);
     assert!(module.exists(), "SoftHSM2 is not at {}", module.display());
@@ -59,7 +60,7 @@ fn alone(name: &str, test: impl FnOnce(&Token)) {
     assert!(output.status.success() && said.contains("1 passed"), "{said}");
 }
 
-/// A token with the label `cgs`, as its owner's tools see it.
+/// Direct PKCS#11 access to a test token labelled `cgs`, as the owner's management tools would have.
 struct Token {
     module: PathBuf,
     context: Pkcs11,
@@ -86,8 +87,8 @@ impl Token {
         }
     }
 
-    /// Returns the same token behind a module that takes the data of a signature in parts, as those of smart cards do. SoftHSM2 does
-    /// not.
+    /// Returns this token behind a wrapper module that supports multi-part signing. Smart card modules support it, but
+    /// SoftHSM2 does not.
     fn taking_parts(&self) -> Self {
         let configuration = PathBuf::from(env::var_os(CONFIGURATION).unwrap());
         let source = configuration.with_file_name("parts.c");
@@ -154,7 +155,7 @@ fn a_key_signs_and_decrypts_in_its_token() {
             .to_string();
         assert!(error.contains("existing keys are never replaced"), "{error}");
 
-        // The key cannot leave the token, whatever its owner does.
+        // The private key cannot be exported, even by its owner.
         let session = token.session();
         let key = session
             .find_objects(&[Attribute::Class(ObjectClass::PRIVATE_KEY)])
@@ -195,7 +196,7 @@ fn keys_with_one_id_are_told_apart_by_label_and_public_key() {
         let session = token.session();
         session.login(UserType::User, Some(&PIN.into())).unwrap();
         let curve = vec![0x06, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 3, 1, 7];
-        // The last public key has another label, as tokens of the PIV standard name them.
+        // The last public key has a different label from its private key, as on PIV tokens.
         for (private, public) in [("a", "a"), ("b", "b"), ("c", "public key of c")] {
             let common = |label: &str| {
                 [
@@ -224,7 +225,7 @@ fn keys_with_one_id_are_told_apart_by_label_and_public_key() {
     });
 }
 
-/// Creates a key on P-256 with the label `ada` and the id 1, as other tools do.
+/// Creates a P-256 key with the label `ada` and ID 1, as a third-party tool would.
 fn create_key(session: &Session, further: &[Attribute]) {
     session.login(UserType::User, Some(&PIN.into())).unwrap();
     let curve = vec![0x06, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 3, 1, 7];
@@ -266,7 +267,8 @@ fn certificates_that_are_not_stored_in_the_token_are_ignored() {
             ];
             session.create_object(&template).unwrap();
         };
-        // As the module of YubiKeys shows the attestation of each key (yubico-piv-tool, `ykcs11/objects.c`, `get_atst`).
+        // The YubiKey module exposes each key's attestation as a session object like this (yubico-piv-tool,
+        // `ykcs11/objects.c`, `get_atst`).
         show(&certify("attestation"), false);
         assert_eq!(token.open("id=%01").unwrap().certificate, None);
         let own = certify("ada");
@@ -354,7 +356,7 @@ fn signatures_go_on_after_a_session_has_ended() {
         let key = token.open("object=ada").unwrap().key;
         let other = token.session();
         for _ in 0..3 {
-            // The login belongs to the process, so this ends that of the key's session too.
+            // Login state is shared by the whole process, so this also logs out the key's session.
             other.logout().unwrap();
             key.sign(b"message").unwrap();
         }
@@ -379,7 +381,7 @@ fn a_removed_token_is_named() {
             .map(|entry| entry.unwrap().path());
         let directory = tokens.find(|path| path.is_dir()).unwrap();
         fs::rename(&directory, directory.with_extension("removed")).unwrap();
-        // The first call ends the session.
+        // The first signing attempt fails and closes the session.
         key.sign(b"message").unwrap_err();
         let error = key.sign(b"message").unwrap_err().to_string();
         assert!(error.contains("no token matches"), "{error}");

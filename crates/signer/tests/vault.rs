@@ -1,4 +1,4 @@
-//! Keys in a key vault, which is a server of the test.
+//! Tests for keys in Azure Key Vault, using a local mock vault.
 
 #![allow(
     clippy::unwrap_used,
@@ -125,7 +125,7 @@ fn advice_fits_the_cause_of_a_refusal() {
         open(&vault.url("keys/ada")).unwrap_err().to_string()
     };
     let role = "This operation requires the role Key Vault Crypto User";
-    // Messages and codes as Azure's tools show them.
+    // The messages and codes match the output of Azure's tools.
     let missing =
         "Caller is not authorized to perform action on resource.\r\nIf role assignments were changed recently, wait.";
     let text = error_of(error(403, "Forbidden", missing, Some("ForbiddenByRbac")));
@@ -233,7 +233,7 @@ fn a_pause_that_is_too_long_is_named_instead_of_waited_for() {
             && error.to_string().ends_with("Try again in 16 seconds"),
         "{error}"
     );
-    // A server that waits for the signature of a handshake gives up earlier.
+    // `sign_within` uses a shorter limit, because a server waiting for a TLS handshake signature times out sooner.
     let dated = throttled().with_header("Date", "Mon, 05 Jan 2026 07:00:00 GMT");
     vault.refuse_next([dated.with_header("Retry-After", "Mon, 05 Jan 2026 07:00:06 GMT")]);
     let error = key.sign_within(b"message", Duration::from_secs(5)).unwrap_err();

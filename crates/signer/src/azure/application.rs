@@ -1,4 +1,4 @@
-//! Applications of Microsoft Entra that prove themselves with a secret or a certificate.
+//! Microsoft Entra applications that authenticate with a client secret or a certificate.
 
 use base64::prelude::*;
 use crypto::{Certificate, RsaKey, Zeroizing, random_bytes, sha256};
@@ -7,25 +7,25 @@ use serde_json::{Map, json};
 use super::{AccessToken, FederatedApplication, SIGN_IN, encode, now, proof_by_assertion, refused, sign_in_server};
 use crate::{Result, assertion, http};
 
-/// An application of Microsoft Entra with a credential of its own.
+/// A Microsoft Entra application that has its own credential.
 pub struct Application {
     registered: FederatedApplication,
     credential: ApplicationCredential,
 }
 
-/// Proof of an [`Application`].
+/// The credential with which an [`Application`] authenticates.
 pub enum ApplicationCredential {
     /// A client secret.
     Secret(Zeroizing<String>),
-    /// A certificate that was uploaded to the application, with its key.
+    /// A certificate registered with the application, and its private key.
     Certificate(Certificate, Box<RsaKey>),
 }
 
 impl Application {
-    /// Names an application by its tenant and id.
+    /// Creates an application from its tenant, client ID and credential.
     ///
     /// # Errors
-    /// As [`sign_in_server`].
+    /// See [`sign_in_server`].
     pub fn new(tenant: String, client: String, credential: ApplicationCredential) -> Result<Self> {
         let registered = FederatedApplication {
             authority: sign_in_server()?,
@@ -35,17 +35,18 @@ impl Application {
         Ok(Self { registered, credential })
     }
 
-    /// Requests an access token for a scope such as `https://outlook.office365.com/.default`, without a user.
+    /// Requests an app-only access token, with no signed-in user, for a scope such as
+    /// `https://outlook.office365.com/.default`.
     ///
     /// # Errors
-    /// As [`FederatedApplication::access_token`].
+    /// See [`FederatedApplication::access_token`].
     pub async fn access_token(self, scope: &str) -> Result<AccessToken> {
         let scope = scope.to_owned();
         let token = http::run(async move { self.registered.request(&self.proof()?, &scope).await }).await?;
         Ok(token.into())
     }
 
-    /// Returns the part of the form that proves the application.
+    /// Returns the form parameters that authenticate the application.
     fn proof(&self) -> Result<Zeroizing<String>> {
         let (certificate, key) = match &self.credential {
             ApplicationCredential::Secret(secret) => {
@@ -53,7 +54,7 @@ impl Application {
             }
             ApplicationCredential::Certificate(certificate, key) => (certificate, key),
         };
-        // Microsoft identity platform, "application authentication certificate credentials".
+        // See "application authentication certificate credentials" in the Microsoft identity platform documentation.
         let thumbprint = BASE64_URL_SAFE_NO_PAD.encode(sha256(certificate.der()));
         let header = json!({ "alg": "PS256", "typ": "JWT", "x5t#S256": thumbprint });
         let client = &self.registered.client;

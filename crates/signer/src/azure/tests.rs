@@ -17,7 +17,7 @@ fn token_of(source: Source) -> Result<String> {
     http::wait(async move { Ok(source.token(SCOPE, None).await?.text.to_string()) })
 }
 
-/// Returns the audience of the token that a source has for a scope.
+/// Requests a token for `scope` from `source` and returns the token's audience.
 fn audience(source: Source, scope: &'static str) -> String {
     let token = http::wait(async move { source.token(scope, None).await }).unwrap();
     assert!(token.expires > now() + 3000 && token.expires <= now() + 3600);

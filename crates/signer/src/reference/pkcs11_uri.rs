@@ -7,13 +7,14 @@ use percent_encoding::percent_decode_str;
 use super::malformed;
 use crate::Result;
 
-/// The library of p11-kit is a module itself, with the tokens of all modules that are registered on the machine.
+/// The default PKCS#11 module. p11-kit's library acts as a proxy module that exposes the tokens of all modules
+/// registered on the machine.
 const DEFAULT_MODULE: &str = "libp11-kit.so.0";
 
 const NO_PIN: &str = "a reference must not contain a PIN, because references are stored and displayed. Save the PIN in \
      a file that only you can read, and add pin-source=file:/PATH after a question mark instead";
 
-/// A private key in a PKCS#11 token. An attribute that is not given matches everything.
+/// A reference to a private key in a PKCS#11 token. An omitted attribute matches any value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenReference {
     text: String,
@@ -25,7 +26,7 @@ pub struct TokenReference {
     pub(crate) serial: Option<String>,
     pub(crate) slot: Option<u64>,
     pub(crate) object: Option<String>,
-    /// The id in each form that its text may mean, the more likely one first; empty if it is not given.
+    /// The possible interpretations of the `id` attribute, most likely first. Empty if the reference has no `id`.
     pub(crate) ids: Vec<Vec<u8>>,
 }
 
@@ -36,13 +37,13 @@ impl fmt::Display for TokenReference {
 }
 
 impl TokenReference {
-    /// Returns the file with the PIN (`pin-source`).
+    /// Returns the path of the PIN file (`pin-source`), if any.
     #[must_use]
     pub fn pin_file(&self) -> Option<&std::path::Path> {
         self.pin_file.as_deref()
     }
 
-    /// Narrows the reference to the object with this id.
+    /// Returns a copy of this reference that matches only the object with the given ID.
     pub(crate) fn with_id(&self, id: Vec<u8>) -> Self {
         Self {
             ids: vec![id],
@@ -50,7 +51,8 @@ impl TokenReference {
         }
     }
 
-    /// Returns references to all keys with the same label and to all with the same id, with the name of what is the same.
+    /// Returns one reference that matches by label only and one that matches by ID only, each paired with the name of
+    /// that attribute.
     pub(crate) fn parts(&self) -> impl Iterator<Item = (Self, &'static str)> {
         let by_label = self.object.is_some().then(|| {
             (
@@ -90,7 +92,7 @@ impl TokenReference {
             ids: Vec::new(),
         };
         for part in path.split(';').filter(|part| !part.is_empty()) {
-            // Unknown text is not repeated: it may be a PIN.
+            // Do not quote unrecognised text in the error, because it could be a PIN.
             let (name, value) = part
                 .split_once('=')
                 .ok_or_else(|| refuse("an attribute has no value. Use the form NAME=VALUE".into()))?;
@@ -110,7 +112,7 @@ impl TokenReference {
                 }
                 "object" => found.object = Some(string()?),
                 "id" => found.ids = ids(value, bytes),
-                // The key and its certificate are found by the same reference.
+                // Ignore the object type, so that one reference finds both the key and its certificate.
                 "type" if ["private", "public", "cert"].contains(&value) => {}
                 "type" => return Err(refuse("type must be private, public or cert".into())),
                 "pin-value" => return Err(refuse(NO_PIN.into())),
@@ -154,8 +156,9 @@ impl TokenReference {
     }
 }
 
-/// Returns the ids that a text may mean. The standard writes each byte with a percent sign, or literally if it is a letter or a
-/// digit. `pkcs11-tool` and others print hexadecimal digits, with or without colons, and people copy those.
+/// Returns the possible interpretations of an `id` attribute. RFC 7512 percent-encodes each byte unless it is a letter
+/// or digit. However, users often copy the ID from tools such as `pkcs11-tool`, which print it as hex with or without
+/// colons.
 fn ids(text: &str, decoded: Vec<u8>) -> Vec<Vec<u8>> {
     let digits = text.strip_prefix("0x").unwrap_or(text).replace(':', "");
     let copied = hex::decode(digits)
@@ -166,10 +169,11 @@ fn ids(text: &str, decoded: Vec<u8>) -> Vec<Vec<u8>> {
     ids
 }
 
-/// Returns the file that `pin-source` names. The reference is used from any directory, so the path is absolute.
+/// Parses the `pin-source` attribute into a file path. The path must be absolute, because the reference can be used
+/// from any working directory.
 fn pin_file(source: &str) -> Result<PathBuf, String> {
     let path = source.strip_prefix("file:").unwrap_or(source);
-    // `file://` has an empty host before the path.
+    // A `file://` URL has an empty host before the path.
     let path = path
         .strip_prefix("//")
         .map_or(path, |rest| if rest.starts_with('/') { rest } else { path });

@@ -5,14 +5,15 @@ use std::fmt;
 use super::malformed;
 use crate::Result;
 
-/// Part of the host names of Managed HSMs.
+/// Substring that identifies a Managed HSM host name.
 const HSM: &str = ".managedhsm.";
 
 const CERTIFICATES: &str = "/certificates/";
 
 const MAX_NAME_CHARS: usize = 127;
 
-/// Names of vaults end with one of these, and the token for them has this scope. A token is sent nowhere else.
+/// Allowed vault host name suffixes, each with the scope of its access token. Access tokens are never sent to any other
+/// host.
 const CLOUDS: [(&str, &str); 6] = [
     (".vault.azure.net", "https://vault.azure.net/.default"),
     (".vault.azure.cn", "https://vault.azure.cn/.default"),
@@ -25,13 +26,13 @@ const CLOUDS: [(&str, &str); 6] = [
     ),
 ];
 
-/// A key or certificate in Azure Key Vault or Managed HSM. An address of this machine (`http://127.0.0.1:PORT`) is an
-/// emulator, which gets no token of Azure.
+/// A reference to a key or certificate in Azure Key Vault or Managed HSM. A loopback URL (`http://127.0.0.1:PORT`)
+/// refers to an emulator, which is never sent an Azure access token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VaultReference {
-    /// Address of the vault, without a trailing slash.
+    /// Base URL of the vault, without a trailing slash.
     pub(crate) base: String,
-    /// Scope of the token; `None` for an emulator.
+    /// Scope of the access token for this vault, or `None` for an emulator.
     pub(crate) scope: Option<&'static str>,
     pub(crate) is_certificate: bool,
     pub(crate) name: String,
@@ -56,27 +57,28 @@ impl VaultReference {
         format!("{kind}/{}{version}", self.name)
     }
 
-    /// Returns whether the address is one of this machine.
+    /// Returns whether the vault has a loopback URL.
     pub(crate) fn is_local(&self) -> bool {
         self.base.starts_with("http://")
     }
 
-    /// Returns whether this is a Managed HSM. It has keys only, and roles of its own.
+    /// Returns whether the vault is a Managed HSM, which stores no certificates and has its own set of roles.
     pub(crate) fn is_hsm(&self) -> bool {
         self.base.contains(HSM)
     }
 
-    /// Returns the reference to the key with this identifier (`kid`) in the same vault.
+    /// Returns a reference to the key with the identifier `kid` in this vault.
     pub(crate) fn key(&self, kid: &str) -> Option<Self> {
         self.identified(kid, "/keys/")
     }
 
-    /// Returns the reference to the certificate with this identifier (`id`) in the same vault.
+    /// Returns a reference to the certificate with the identifier `id` in this vault.
     pub(crate) fn certificate(&self, id: &str) -> Option<Self> {
         self.identified(id, CERTIFICATES)
     }
 
-    /// Takes name and version from an identifier. The address stays, since tokens are sent to it.
+    /// Builds a reference from the name and version in a vault identifier. The identifier's host is ignored, because
+    /// access tokens are sent to the reference's base URL.
     fn identified(&self, id: &str, kind: &str) -> Option<Self> {
         let (_, path) = id.split_once(kind)?;
         let (name, version) = path.split_once('/')?;

@@ -1,4 +1,4 @@
-//! PKCS#11 modules, their tokens, and logins that do not lock a token.
+//! Loads PKCS#11 modules, finds their tokens, and logs in without risking a PIN lockout.
 
 use std::{
     collections::BTreeMap,
@@ -17,22 +17,22 @@ use cryptoki::{
 use super::{Pin, explain, pin_error};
 use crate::{AskPin, Result, SignerError, TokenReference};
 
-/// Longest file with a PIN, in bytes.
+/// Maximum size of a PIN file, in bytes.
 const MAX_PIN_FILE_BYTES: u64 = 1 << 12;
-/// Most names that an error message lists.
+/// Maximum number of token names listed in an error message.
 const MAX_SHOWN: usize = 8;
 
-/// The modules of this process. Each is initialized once, and stays until the process ends.
+/// The loaded PKCS#11 modules. Each is initialised once and stays loaded until the process exits.
 static MODULES: Mutex<BTreeMap<PathBuf, Pkcs11>> = Mutex::new(BTreeMap::new());
-/// The PINs that were tried, each with the token's serial number and whether it was accepted. To try a refused one again would
-/// bring the token closer to its lock.
+/// The PINs tried so far, each with the token's serial number and whether it was accepted. A rejected PIN is never
+/// retried, because every failure brings the token closer to a lockout.
 static TRIED: Mutex<TriedPins> = Mutex::new(TriedPins(Vec::new()));
 
-/// See [`TRIED`].
+/// A list of PIN attempts: token serial number, PIN and whether it was accepted. See [`TRIED`].
 struct TriedPins(Vec<(String, Pin, bool)>);
 
 impl TriedPins {
-    /// Returns whether a token has accepted a PIN; `None` if it was not tried.
+    /// Returns whether the token accepted the PIN, or `None` if the PIN has not been tried.
     fn find(&self, token: &TokenInfo, pin: &Pin) -> Option<bool> {
         let same = self
             .0
@@ -48,14 +48,14 @@ impl TriedPins {
     }
 }
 
-/// The kind of a session.
+/// Whether a session is read-only or read-write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Access {
     Read,
     Write,
 }
 
-/// Loads a module.
+/// Loads and initialises a PKCS#11 module, or returns it from the cache.
 pub(super) fn load(path: &Path) -> Result<Pkcs11> {
     let mut modules = MODULES.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(module) = modules.get(path) {
@@ -82,10 +82,10 @@ fn explain_module(why: &Error) -> String {
     }
 }
 
-/// Finds the token of a reference.
+/// Finds the token that matches a reference.
 pub(super) fn find(module: &Pkcs11, reference: &TokenReference) -> Result<(Slot, TokenInfo)> {
     let slots = module.get_slots_with_token().map_err(|why| explain(reference, &why))?;
-    // A token may be removed between the calls.
+    // Skip tokens that were removed after the slots were listed.
     let tokens = slots
         .into_iter()
         .filter_map(|slot| Some((slot, module.get_token_info(slot).ok()?)));
@@ -125,7 +125,7 @@ fn matches(reference: &TokenReference, slot: Slot, info: &TokenInfo) -> bool {
         && reference.slot.is_none_or(|wanted| wanted == slot.id())
 }
 
-/// Returns the PIN from the file of the reference, or from the caller.
+/// Reads the PIN from the reference's PIN file if it has one, and otherwise calls `ask`.
 pub(super) fn pin_of(reference: &TokenReference, ask: AskPin<'_>) -> Result<Pin> {
     let token = reference.token.as_deref().unwrap_or_default();
     let pin = match &reference.pin_file {
@@ -145,7 +145,7 @@ pub(super) fn pin_of(reference: &TokenReference, ask: AskPin<'_>) -> Result<Pin>
     }
 }
 
-/// Opens a session and logs in if the token needs it. Returns the PIN if one was used.
+/// Opens a session, and logs in if the token requires it. Also returns the PIN if one was used.
 pub(super) fn log_in(
     module: &Pkcs11,
     reference: &TokenReference,
@@ -162,11 +162,11 @@ pub(super) fn log_in(
     if !info.login_required() {
         return Ok((session, None));
     }
-    // The login belongs to the process: another session may have done it.
+    // Login state is shared by the whole process, so another session may already have logged in.
     let state = session.get_session_info().map_err(refused)?.session_state();
     let is_open = matches!(state, SessionState::RoUser | SessionState::RwUser);
     if info.protected_authentication_path() {
-        // The PIN is typed on the device.
+        // The user enters the PIN on the device itself.
         let done = if is_open {
             Ok(())
         } else {
@@ -183,7 +183,8 @@ pub(super) fn log_in(
         _ => {}
     }
     if is_open {
-        // Otherwise the token would not look at the PIN. Other sessions log in again when they sign.
+        // Log out first, since otherwise the token would not check the PIN. Other sessions log in again when they next
+        // sign.
         let _ = session.logout();
     }
     let done = session.login(UserType::User, Some(&pin.secret()));
@@ -191,16 +192,17 @@ pub(super) fn log_in(
         tried.set(&info, &pin, done.is_ok());
     }
     if let Err(why) = done {
-        // The flags tell of the tries that are left now.
+        // Re-read the token flags to get the current number of remaining attempts.
         let info = module.get_token_info(slot).unwrap_or(info);
         return Err(explain_login(&info, &why));
     }
     Ok((session, Some(pin)))
 }
 
-/// Checks whether a PIN may be used again, for a key that wants it for each signature: it may have been changed in the meantime.
+/// Checks that the PIN is still safe to use with a key that requires it for every signature. The PIN may have been
+/// changed since the key was opened.
 pub(super) fn check_pin(module: &Pkcs11, reference: &TokenReference, pin: Option<&Pin>) -> Result<()> {
-    // Without a PIN, it is typed on the device.
+    // If there is no stored PIN, the user enters it on the device.
     let Some(pin) = pin else { return Ok(()) };
     let (_, info) = find(module, reference)?;
     check_tries(&info)?;
@@ -210,7 +212,8 @@ pub(super) fn check_pin(module: &Pkcs11, reference: &TokenReference, pin: Option
     }
 }
 
-/// Explains why a token has refused the PIN for a signature. A wrong one is not tried again.
+/// Builds the error for a PIN that the token rejected during signing. An incorrect PIN is recorded so that it is not
+/// tried again.
 pub(super) fn refused(module: &Pkcs11, reference: &TokenReference, pin: Option<&Pin>, why: &Error) -> SignerError {
     let info = match find(module, reference) {
         Ok((_, info)) => info,
@@ -233,7 +236,7 @@ fn check_tries(info: &TokenInfo) -> Result<()> {
     why.map_or(Ok(()), |why| Err(pin_error(info.label(), why)))
 }
 
-/// Returns the reason why a PIN must not be tried.
+/// Returns the reason why no PIN attempt should be made, if the token is locked or has only one attempt left.
 fn tries(is_locked: bool, is_final: bool) -> Option<&'static str> {
     match (is_locked, is_final) {
         (true, _) => Some("is locked. Unlock it with the token's management tools"),

@@ -1,4 +1,4 @@
-//! Objects in a token: private keys, and the public keys and certificates that belong to them.
+//! Looks up objects in a PKCS#11 token: private keys and their associated public keys and certificates.
 
 use crypto::{Certificate, Curve, PublicKey};
 use cryptoki::{
@@ -12,9 +12,9 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use super::Called;
 use crate::TokenReference;
 
-/// Most labels that an error message lists.
+/// Maximum number of keys listed in an error message.
 const MAX_SHOWN: usize = 8;
-/// Object identifiers of the curves, DER.
+/// DER-encoded object identifiers of the supported curves.
 const CURVES: [(&[u8], Curve); 3] = [
     (&[0x06, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 3, 1, 7], Curve::P256),
     (P384, Curve::P384),
@@ -22,7 +22,8 @@ const CURVES: [(&[u8], Curve); 3] = [
 ];
 const P384: &[u8] = &[0x06, 5, 0x2b, 0x81, 4, 0, 0x22];
 
-/// Finds the objects of a class that match a reference. The first form of its id that finds any decides.
+/// Finds the objects of `class` that match a reference. Tries each interpretation of the reference's ID in turn, and
+/// returns the first non-empty result.
 fn matching(session: &Session, class: ObjectClass, reference: &TokenReference) -> Called<Vec<ObjectHandle>> {
     let label = reference
         .object
@@ -51,8 +52,8 @@ pub(super) fn certificates(session: &Session, reference: &TokenReference) -> Cal
     parse_certificates(session, matching(session, ObjectClass::CERTIFICATE, reference)?)
 }
 
-/// Parses the certificates that are stored in the token. Others are made for the session, such as the attestation of a key that a
-/// YubiKey shows with the same id and public key as the certificate of its owner.
+/// Parses the certificates that are stored persistently in the token, and skips session objects. For example, a YubiKey
+/// exposes a key attestation as a session object with the same ID and public key as the owner's certificate.
 fn parse_certificates(session: &Session, objects: Vec<ObjectHandle>) -> Called<Vec<Certificate>> {
     let mut found = Vec::new();
     for object in objects {
@@ -70,7 +71,7 @@ fn parse_certificates(session: &Session, objects: Vec<ObjectHandle>) -> Called<V
     Ok(found)
 }
 
-/// Lists private keys as parts of references that tell them apart, for an error message.
+/// Formats private keys for an error message, using the URI attributes that distinguish them.
 pub(super) fn describe(session: &Session, keys: &[ObjectHandle]) -> Called<String> {
     let mut described = Vec::new();
     for key in keys.iter().take(MAX_SHOWN) {
@@ -109,7 +110,7 @@ pub(super) fn labels(session: &Session) -> Called<String> {
     })
 }
 
-/// Returns whether the token wants the PIN for each signature of a key.
+/// Returns whether the token requires the PIN for every signature with `key`.
 pub(super) fn asks_always(session: &Session, key: ObjectHandle) -> Called<bool> {
     let attributes = session.get_attributes(key, &[AttributeType::AlwaysAuthenticate])?;
     Ok(attributes
@@ -124,16 +125,17 @@ fn is_given(attribute: &Attribute) -> bool {
     }
 }
 
-/// The public keys or certificates that may belong to a private key.
+/// The public key or certificate objects that may belong to a private key.
 #[derive(Debug)]
 struct Companions {
     objects: Vec<ObjectHandle>,
-    /// Whether no other private key can be meant.
+    /// Whether the objects cannot belong to any other private key.
     is_certain: bool,
 }
 
 impl Companions {
-    /// Finds the objects with the same id and label, or else with the same id, or else with the same label.
+    /// Finds the objects of `class` that have the same ID and label as `key`. Falls back to matching only the ID, and
+    /// then only the label.
     fn of(session: &Session, key: ObjectHandle, class: ObjectClass) -> Called<Self> {
         let same = session.get_attributes(key, &[AttributeType::Id, AttributeType::Label])?;
         let same: Vec<Attribute> = same.into_iter().filter(is_given).collect();
@@ -156,7 +158,7 @@ impl Companions {
     }
 }
 
-/// Returns the certificate of a private key, if there is exactly one for its public key.
+/// Returns the certificate for a private key, if exactly one certificate matches its public key.
 pub(super) fn certificate_of(session: &Session, key: ObjectHandle, public: &PublicKey) -> Called<Option<Certificate>> {
     let mut found = parse_certificates(session, Companions::of(session, key, ObjectClass::CERTIFICATE)?.objects)?;
     found.retain(|certificate| certificate.public_key().is_ok_and(|key| key == *public));
@@ -164,15 +166,17 @@ pub(super) fn certificate_of(session: &Session, key: ObjectHandle, public: &Publ
     Ok(one.filter(|_| found.is_empty()))
 }
 
-/// The public keys that may belong to a private key; none if the token does not tell, or for another kind of key.
+/// The candidate public keys for a private key. Empty if the token does not expose any, or if the key type is
+/// unsupported.
 #[derive(Debug)]
 pub(super) struct PublicKeys {
     pub(super) found: Vec<PublicKey>,
-    /// Whether the only one is the right one. Otherwise a signature shows which one is.
+    /// Whether there is a single candidate that is known to be correct. Otherwise a test signature must identify the
+    /// right key.
     pub(super) is_certain: bool,
 }
 
-/// Returns the public keys that may belong to a private key.
+/// Returns the candidate public keys for a private key.
 pub(super) fn public_keys(session: &Session, key: ObjectHandle) -> Called<PublicKeys> {
     let attributes = session.get_attributes(key, &[AttributeType::PublicKeyInfo])?;
     let stored = attributes.into_iter().find_map(|attribute| match attribute {
@@ -223,7 +227,7 @@ fn read_public_key(session: &Session, object: ObjectHandle) -> Called<Option<Pub
     Ok(curve.zip(point).and_then(|(curve, point)| parse_point(curve, &point)))
 }
 
-/// Parses a point. The standard wraps it in an OCTET STRING, which some tokens leave out.
+/// Parses an EC point. The PKCS#11 standard wraps the point in an OCTET STRING, but some tokens omit the wrapper.
 fn parse_point(curve: Curve, bytes: &[u8]) -> Option<PublicKey> {
     let length = match curve {
         Curve::P256 => 65,
@@ -236,7 +240,7 @@ fn parse_point(curve: Curve, bytes: &[u8]) -> Option<PublicKey> {
         .filter(|key| key.check_point().is_ok())
 }
 
-/// Generates a key on P-384 that cannot leave the token.
+/// Generates a P-384 key that cannot be exported from the token.
 pub(super) fn generate(session: &Session, label: &str, id: &[u8]) -> Called<()> {
     let common = || {
         [
@@ -256,7 +260,7 @@ pub(super) fn generate(session: &Session, label: &str, id: &[u8]) -> Called<()> 
         Attribute::Sensitive(true),
         Attribute::Extractable(false),
         Attribute::Sign(true),
-        // Opens what is encrypted to the member.
+        // Allow ECDH, which is needed to decrypt data that is encrypted to the member.
         Attribute::Derive(true),
     ];
     let public: Vec<_> = common().into_iter().chain(public).collect();

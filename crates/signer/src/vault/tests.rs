@@ -15,11 +15,11 @@ use crate::{
     vault::*,
 };
 
-/// Set in a process of its own, whose `PATH` begins with the programs of the test.
+/// Environment variable that marks the child test process, whose `PATH` starts with the test's mock programs.
 const IS_ALONE: &str = "CGS_TEST_IS_ALONE";
 
-/// Runs a test again in a process of its own, with the program `az` and the tokens that it prints. Returns whether this is that
-/// process.
+/// Re-runs `test` in a child process with a mock `az` script and the tokens that the script prints. Returns `true` in
+/// the child process and `false` in the parent.
 fn is_alone(test: &str, az: &str, tokens: &[(&str, String)]) -> bool {
     if env::var_os(IS_ALONE).is_some() {
         return true;
@@ -48,7 +48,7 @@ fn is_alone(test: &str, az: &str, tokens: &[(&str, String)]) -> bool {
     false
 }
 
-/// A token that a tenant has issued for vaults.
+/// Returns `tenant` together with a vault access token issued by that tenant.
 fn issued_by(tenant: &'static str) -> (&'static str, String) {
     (tenant, access_token(tenant, "https://vault.azure.net", 3600))
 }
@@ -60,7 +60,7 @@ fn parse(url: &str) -> VaultReference {
     }
 }
 
-/// A reference to a vault that wants tokens of Azure, unlike emulators. It is served by this machine all the same.
+/// Returns a reference to the local mock vault that, unlike an emulator reference, uses Azure access tokens.
 fn protected(vault: &Vault, path: &str) -> VaultReference {
     let emulator = parse(&vault.url(path));
     VaultReference {
@@ -71,7 +71,7 @@ fn protected(vault: &Vault, path: &str) -> VaultReference {
 
 #[test]
 fn the_token_is_of_the_tenant_that_the_vault_names() {
-    // The user is signed in to one tenant, and has an account in the other one, too.
+    // The user is signed in to one tenant and also has an account in the vault's tenant.
     let az = r#"case "$*" in
 *"--tenant theirs.example") cat theirs.example ;;
 *--tenant*) echo "ERROR: AADSTS50020: the user does not exist in this tenant" >&2; exit 1 ;;
@@ -88,7 +88,7 @@ esac
     vault.require_sign_in("theirs.example");
     let key = open(&protected(&vault, "keys/ada")).unwrap().key;
     key.sign(b"message").unwrap();
-    // The first request shows the tenant, and the others use it.
+    // The first request discovers the vault's tenant, and later requests reuse it.
     let tenants = vault.requests().into_iter().map(|request| {
         let token = request.header("authorization").trim_start_matches("Bearer ").to_owned();
         claims(&token).unwrap()["tid"].as_str().unwrap().to_owned()

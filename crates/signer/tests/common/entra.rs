@@ -1,7 +1,9 @@
-//! Stand-ins for the services that issue access tokens of Azure. They behave as Microsoft's documentation says, which each comment
-//! names: "client credentials", "scopes" and "error codes" are the pages `v2-oauth2-client-creds-grant-flow.md`, `scopes-oidc.md` and
-//! `reference-error-codes.md` below `docs/identity-platform` of MicrosoftDocs/entra-docs, and "App Service" is
-//! `articles/app-service/overview-managed-identity.md` of MicrosoftDocs/azure-docs.
+//! Mocks of the services that issue Azure access tokens.
+//!
+//! The mocks follow Microsoft's documentation, which the comments cite by short name. "Client credentials", "scopes"
+//! and "error codes" are `v2-oauth2-client-creds-grant-flow.md`, `scopes-oidc.md` and `reference-error-codes.md` under
+//! `docs/identity-platform` in MicrosoftDocs/entra-docs. "App Service" is
+//! `articles/app-service/overview-managed-identity.md` in MicrosoftDocs/azure-docs.
 
 use std::{
     collections::BTreeMap,
@@ -13,10 +15,10 @@ use serde_json::{Value, json};
 
 use super::{Reply, Request, Server};
 
-/// The only application that trusts the issuer of the presented assertions.
+/// Client ID of the only application whose federated assertions the mock accepts.
 pub(crate) const CLIENT: &str = "11111111-aaaa";
 
-/// Parameters of a request with a federated credential (client credentials, third case).
+/// Required parameters of a token request with a federated credential (see "client credentials", third case).
 const REQUIRED: [&str; 5] = [
     "grant_type",
     "client_id",
@@ -25,7 +27,7 @@ const REQUIRED: [&str; 5] = [
     "client_assertion",
 ];
 
-/// Makes an access token for a resource, which ends in some seconds.
+/// Creates a mock access token for `audience` that expires after `seconds`.
 pub(crate) fn access_token(tenant: &str, audience: &str, seconds: i64) -> String {
     let claims = json!({ "aud": audience, "tid": tenant, "exp": now() + seconds });
     format!("e30.{}.c2ln", URL_SAFE_NO_PAD.encode(claims.to_string()))
@@ -42,7 +44,7 @@ pub(crate) fn now() -> i64 {
     i64::try_from(elapsed.as_secs()).unwrap()
 }
 
-/// Starts the token endpoint of Microsoft Entra.
+/// Starts a mock Microsoft Entra token endpoint.
 pub(crate) fn start() -> Server {
     Server::start(exchange)
 }
@@ -67,32 +69,36 @@ fn exchange(request: &Request) -> Reply {
         return refused(400, "invalid_request", 90_013, "The input from the user isn't valid.");
     }
     if form["client_id"] != CLIENT {
-        // Also for some minutes after the issuer was registered (`docs/workload-id/workload-identity-federation-considerations.md`).
+        // Entra also returns this error for a few minutes after an issuer is registered
+        // (`docs/workload-id/workload-identity-federation-considerations.md`).
         let message = "No matching federated identity record found for presented assertion.";
         return refused(401, "invalid_client", 70_021, message);
     }
-    // "Including scopes for multiple resources will result in an error", and the suffix is required (client credentials).
+    // "Including scopes for multiple resources will result in an error", and the `/.default` suffix is required (see
+    // "client credentials").
     let resource = form["scope"].strip_suffix("/.default");
     let Some(resource) = resource.filter(|resource| !resource.contains(' ')) else {
         let message = format!("The scope {} is not valid.", form["scope"]);
         return refused(400, "invalid_scope", 70_011, &message);
     };
-    // "A trailing slash on the resource URI means the slash must be present when the token is requested" (scopes). Only the lifetime
-    // tells the end (client credentials, successful response).
+    // "A trailing slash on the resource URI means the slash must be present when the token is requested" (see
+    // "scopes"). The response reports expiry only as a relative lifetime (see "client credentials", successful
+    // response).
     let token = access_token(tenant, resource, 3599);
     let answer = json!({ "token_type": "Bearer", "expires_in": 3599, "access_token": token });
     (200, answer).into()
 }
 
-/// Makes an error with its further lines (client credentials, error response).
+/// Builds an Entra error response with a multi-line description (see "client credentials", error response).
 fn refused(status: u16, error: &str, code: u32, message: &str) -> Reply {
     let description = format!("AADSTS{code}: {message}\r\nTrace ID: 255d1aef\r\nTimestamp: 2026-01-09 02:02:12Z");
     let answer = json!({ "error": error, "error_description": description, "error_codes": [code] });
     (status, answer).into()
 }
 
-/// Starts the token endpoint that App Service offers to a process of a tenant. It answers requests with the secret header only, and
-/// with all parameters; the end of a token is a text (App Service, REST endpoint reference).
+/// Starts a mock of the token endpoint that App Service provides to a process in `tenant`. It accepts only requests
+/// with the secret header and all required parameters, and reports the token's expiry as a string (see "App Service",
+/// REST endpoint reference).
 pub(crate) fn start_app_service(tenant: &'static str, secret: &'static str) -> Server {
     Server::start(move |request| {
         let (_, query) = request.line.split_once('?').unwrap_or_default();
@@ -112,7 +118,7 @@ pub(crate) fn start_app_service(tenant: &'static str, secret: &'static str) -> S
     })
 }
 
-/// Decodes the parameters of a form or query.
+/// Decodes the parameters of a form body or query string.
 fn parameters(text: &str) -> BTreeMap<String, String> {
     let url = reqwest::Url::parse(&format!("http://localhost/?{text}")).unwrap();
     url.query_pairs().into_owned().collect()

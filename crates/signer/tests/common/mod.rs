@@ -1,4 +1,4 @@
-//! An HTTP server on this machine, and the services of Azure that it can be.
+//! A local mock HTTP server, and the mock Azure services built on it.
 
 #![allow(dead_code, reason = "each of several test programs uses a part")]
 
@@ -16,19 +16,19 @@ use std::{
 
 use serde_json::Value;
 
-/// A received request.
+/// An HTTP request received by the mock server.
 #[derive(Debug, Clone)]
 pub(crate) struct Request {
     /// Method and target, such as `GET /keys/ada?api-version=7.4`.
     pub(crate) line: String,
-    /// Values by their names in lower case.
+    /// Header values, keyed by lower-case name.
     headers: BTreeMap<String, String>,
     pub(crate) body: String,
     pub(crate) time: Instant,
 }
 
 impl Request {
-    /// Returns the value of a header; empty without it. `name` is in lower case.
+    /// Returns a header's value, or an empty string if it is absent. `name` must be lower case.
     pub(crate) fn header(&self, name: &str) -> &str {
         self.headers.get(name).map_or("", String::as_str)
     }
@@ -38,7 +38,7 @@ impl Request {
 #[derive(Debug, Clone)]
 pub(crate) struct Reply {
     pub(crate) status: u16,
-    /// Header lines, each with its line end.
+    /// Extra header lines, each terminated by CRLF.
     pub(crate) headers: String,
     pub(crate) body: Value,
 }
@@ -62,15 +62,15 @@ impl Reply {
     }
 }
 
-/// Answers requests, one at a time, and records them.
+/// A mock HTTP server that handles one request at a time and records each request.
 pub(crate) struct Server {
-    /// `http://127.0.0.1:PORT`
+    /// Base URL, in the form `http://127.0.0.1:PORT`.
     pub(crate) url: String,
     requests: Arc<Mutex<Vec<Request>>>,
 }
 
 impl Server {
-    /// Starts a server.
+    /// Starts a server that calls `answer` to produce each response.
     pub(crate) fn start<R: Into<Reply>>(answer: impl Fn(&Request) -> R + Send + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
@@ -92,7 +92,7 @@ impl Server {
         Self { url, requests }
     }
 
-    /// Returns the requests since the last call.
+    /// Returns and clears the requests received so far.
     pub(crate) fn requests(&self) -> Vec<Request> {
         std::mem::take(&mut self.requests.lock().unwrap())
     }

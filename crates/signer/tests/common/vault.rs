@@ -1,6 +1,8 @@
-//! A stand-in for Azure Key Vault. It behaves as Microsoft's documentation of the service says, which each comment names: "REST API"
-//! is the reference of the data plane at version 7.4 (`keys.json` in Azure/azure-rest-api-specs). "Requests", "error codes" and "About
-//! keys" are `authentication-requests-and-responses.md`, `rest-error-codes.md` and `about-keys-details.md` in
+//! A mock Azure Key Vault.
+//!
+//! The mock follows Microsoft's documentation, which the comments cite by short name. "REST API" is the data plane
+//! reference for version 7.4 (`keys.json` in Azure/azure-rest-api-specs). "Requests", "error codes" and "About keys"
+//! are `authentication-requests-and-responses.md`, `rest-error-codes.md` and `about-keys-details.md` in
 //! MicrosoftDocs/azure-security-docs.
 
 use std::{
@@ -24,16 +26,18 @@ use serde_json::{Value, json};
 
 use super::{Reply, Request, Server, entra};
 
-/// Host of all identifiers, whatever address the vault has.
+/// Base URL used in all key and certificate identifiers, regardless of where the mock listens.
 const HOST: &str = "https://ada.vault.azure.net";
-/// Audience of the accepted tokens.
+/// Audience that access tokens must have.
 const RESOURCE: &str = "https://vault.azure.net";
-/// Creation of the first version, in seconds since 1970. Each further one is a day younger.
+/// Creation time of a key's first version, in seconds since the Unix epoch. Each later version is created one day after
+/// the previous one.
 const FIRST: i64 = 1_700_000_000;
-/// "If not specified the service will return up to 25 results" (REST API, Get Key Versions).
+/// Number of versions per page. "If not specified the service will return up to 25 results" (REST API, Get Key
+/// Versions).
 const PAGE: usize = 25;
 
-/// A vault on this machine.
+/// A mock vault that listens on a loopback port.
 pub(crate) struct Vault {
     server: Server,
     content: Arc<Mutex<Content>>,
@@ -41,13 +45,13 @@ pub(crate) struct Vault {
 
 #[derive(Default)]
 struct Content {
-    /// The versions of each key, the newest last.
+    /// The versions of each key, oldest first.
     keys: BTreeMap<String, Vec<Version>>,
     /// The names of deleted keys.
     deleted: BTreeSet<String>,
-    /// Answers to the next requests, whatever these are.
+    /// Canned responses for the next requests, returned regardless of what is requested.
     refusals: VecDeque<Reply>,
-    /// The tenant whose tokens are accepted. Without one this is an emulator, which accepts any token.
+    /// The tenant whose access tokens are accepted. If `None`, the mock acts as an emulator and accepts any token.
     tenant: Option<String>,
 }
 
@@ -56,7 +60,7 @@ struct Version {
     created: i64,
     key: SigningKey,
     certificate: Option<Certificate>,
-    /// Code and message of the refusal to sign.
+    /// Error code and message to return instead of a signature, if signing is forbidden.
     defect: Option<(&'static str, &'static str)>,
 }
 
@@ -70,12 +74,12 @@ impl Vault {
         }
     }
 
-    /// Returns the address of a key or certificate, such as `keys/ada`.
+    /// Returns the URL for a key or certificate path such as `keys/ada`.
     pub(crate) fn url(&self, path: &str) -> String {
         format!("{}/{path}", self.server.url)
     }
 
-    /// Returns the requests since the last call.
+    /// Returns and clears the requests received so far.
     pub(crate) fn requests(&self) -> Vec<Request> {
         self.server.requests()
     }
@@ -84,14 +88,14 @@ impl Vault {
         self.content.lock().unwrap()
     }
 
-    /// Creates a key, or rotates one that is there. Returns its version.
+    /// Creates a key, or rotates it if it already exists. Returns the new version.
     pub(crate) fn add_key(&self, name: &str, curve: Curve) -> String {
         self.content().add(name, SigningKey::generate(curve).unwrap(), None)
     }
 
-    /// Creates a certificate, or renews one that is there. "When a Key Vault certificate is created, an addressable key and secret
-    /// are also created with the same name" (About certificates), and "each new version is a new certificate" (About renewal).
-    /// Returns its version.
+    /// Creates a certificate, or renews it if it already exists, and returns the new version. "When a Key Vault
+    /// certificate is created, an addressable key and secret are also created with the same name" (About certificates),
+    /// and "each new version is a new certificate" (About renewal).
     pub(crate) fn add_certificate(&self, name: &str) -> String {
         let key = SigningKey::generate(Curve::P384).unwrap();
         let certificate = self_signed(
@@ -115,12 +119,13 @@ impl Vault {
         self.content().keys[name].last().unwrap().certificate.clone().unwrap()
     }
 
-    /// Disables a key. Signing with one that is disabled or outside of its dates is forbidden (About keys, key attributes).
+    /// Disables a key. Key Vault forbids signing with a key that is disabled or outside its validity period (About
+    /// keys, key attributes).
     pub(crate) fn disable(&self, name: &str) {
         self.restrict(name, "KeyDisabled", "Operation sign is not allowed on a disabled key.");
     }
 
-    /// Leaves `sign` out of the operations that a key permits (About keys, key operations). The refusal is that of
+    /// Removes `sign` from a key's permitted operations (About keys, key operations). The resulting error is taken from
     /// `sdk/security/keyvault/TROUBLESHOOTING.md` in Azure/azure-sdk-for-go.
     pub(crate) fn forbid_signing(&self, name: &str) {
         self.restrict(
@@ -136,25 +141,25 @@ impl Vault {
         newest.defect = Some((code, message));
     }
 
-    /// Deletes a key, which can be recovered for some time. Its name cannot be used in the meantime (`soft-delete-overview.md`).
+    /// Soft-deletes a key. Its name cannot be reused while the key is still recoverable (`soft-delete-overview.md`).
     pub(crate) fn delete(&self, name: &str) {
         let mut content = self.content();
         content.keys.remove(name).unwrap();
         content.deleted.insert(name.to_owned());
     }
 
-    /// Answers the next requests so.
+    /// Queues canned responses for the next requests.
     pub(crate) fn refuse_next(&self, replies: impl IntoIterator<Item = Reply>) {
         self.content().refusals.extend(replies);
     }
 
-    /// Accepts only tokens for vaults that the tenant has issued.
+    /// Makes the mock accept only vault access tokens issued by `tenant`.
     pub(crate) fn require_sign_in(&self, tenant: &str) {
         self.content().tenant = Some(tenant.to_owned());
     }
 }
 
-/// Makes an error in the form of the service (requests).
+/// Builds an error response in Key Vault's format (see "Requests").
 pub(crate) fn error(status: u16, code: &str, message: &str, inner: Option<&str>) -> Reply {
     let mut error = json!({ "code": code, "message": message });
     if let Some(inner) = inner {
@@ -163,7 +168,7 @@ pub(crate) fn error(status: u16, code: &str, message: &str, inner: Option<&str>)
     (status, json!({ "error": error })).into()
 }
 
-/// Refuses a request beyond the limits of the service (error codes, HTTP 429).
+/// Builds the response for a throttled request (see "error codes", HTTP 429).
 pub(crate) fn throttled() -> Reply {
     error(
         429,
@@ -177,7 +182,7 @@ impl Content {
     fn add(&mut self, name: &str, key: SigningKey, certificate: Option<Certificate>) -> String {
         let versions = self.keys.entry(name.to_owned()).or_default();
         let number = versions.len();
-        // Versions in the order of their names are in no order of time.
+        // Hash the version number, so that sorting versions by ID does not order them by time.
         let id = hex::encode(&crypto::sha256(&number.to_be_bytes())[..16]);
         let created = FIRST + i64::try_from(number).unwrap() * 86_400;
         versions.push(Version {
@@ -204,7 +209,7 @@ impl Content {
         }
         let (line, query) = request.line.split_once('?').unwrap_or((&request.line, ""));
         let parameters: BTreeMap<&str, &str> = query.split('&').filter_map(|pair| pair.split_once('=')).collect();
-        // "There is no default" (requests, supported versions).
+        // The API version is mandatory: "There is no default" (see "Requests", supported versions).
         if parameters.get("api-version") != Some(&"7.4") {
             let message = "The request URI contains an invalid api-version.";
             return error(400, "BadParameter", message, None);
@@ -253,8 +258,8 @@ impl Content {
         }
     }
 
-    /// Finds a version, or the newest one without: "If this parameter is not specified, the latest version of the key is returned"
-    /// (REST API, Get Key).
+    /// Responds using the requested key version, or the latest if none is given: "If this parameter is not specified,
+    /// the latest version of the key is returned" (REST API, Get Key).
     fn with(&self, name: &str, version: &[&str], answer: impl Fn(&Version) -> Reply) -> Reply {
         let versions = self.keys.get(name).into_iter().flatten();
         let found = versions
@@ -263,7 +268,8 @@ impl Content {
         found.map_or_else(|| missing("key", name), answer)
     }
 
-    /// Returns why a token is refused: "The token lacks the correct resource", "The token is expired" and others (error codes, HTTP 401).
+    /// Returns the reason for rejecting an access token, if any, such as "The token lacks the correct resource" or "The
+    /// token is expired" (see "error codes", HTTP 401).
     fn reject_token(&self, authorization: &str) -> Option<String> {
         let Some(token) = authorization.strip_prefix("Bearer ") else {
             return Some("AKV10000: Request is missing a Bearer or PoP token.".to_owned());
@@ -282,8 +288,8 @@ impl Content {
         is_expired.then(|| "The token is expired.".to_owned())
     }
 
-    /// Lists a page of the versions, in no order of time, with a link to the next page (REST API, Get Key Versions and Get Certificate
-    /// Versions).
+    /// Returns one page of versions in non-chronological order, with a link to the next page (REST API, Get Key
+    /// Versions and Get Certificate Versions).
     fn list(&self, kind: &str, name: &str, start: usize) -> Reply {
         let mut versions: Vec<_> = self.keys.get(name).into_iter().flatten().collect();
         versions.sort_by_key(|version| &version.id);
@@ -318,7 +324,8 @@ impl Version {
         json!({ "enabled": is_enabled, "created": self.created, "updated": self.created })
     }
 
-    /// Returns the public key and its identifier (REST API, KeyBundle). Coordinates have their full length (RFC 7518 section 6.2.1).
+    /// Returns the public key and its identifier (REST API, KeyBundle). Coordinates are padded to their full length
+    /// (RFC 7518 section 6.2.1).
     fn key_bundle(&self, name: &str) -> Value {
         let mut key = self.key.public().to_jwk();
         key.insert("kid".to_owned(), format!("{HOST}/keys/{name}/{}", self.id).into());
@@ -332,7 +339,7 @@ impl Version {
         json!({ "key": key, "attributes": self.attributes() })
     }
 
-    /// Returns the certificate and the identifiers of its parts (REST API, CertificateBundle).
+    /// Returns the certificate with its certificate, key and secret identifiers (REST API, CertificateBundle).
     fn certificate_bundle(&self, name: &str, certificate: &Certificate) -> Value {
         let [id, kid, sid] =
             ["certificates", "keys", "secrets"].map(|kind| format!("{HOST}/{kind}/{name}/{}", self.id));
