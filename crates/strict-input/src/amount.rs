@@ -1,15 +1,16 @@
-//! Exact amounts, as budgets count them.
+//! Exact fixed-point amounts for budget accounting.
 //!
-//! In JSON an amount is a whole number of thousandths, or a text such as `"0.000001"` where these are too coarse.
+//! In JSON, an amount is an integer number of thousandths, or a decimal string such as `"0.000001"` if it needs more
+//! precision.
 
 use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
-/// Decimal places of an amount.
+/// Number of decimal places in an [`Amount`].
 const PLACES: usize = 9;
 
-/// The smallest amounts in a thousandth.
+/// Number of internal units (10^-9 each) in one thousandth.
 const THOUSANDTH: u64 = 1_000_000;
 
 /// An amount with up to nine decimal places.
@@ -17,17 +18,17 @@ const THOUSANDTH: u64 = 1_000_000;
 pub struct Amount(u64);
 
 impl Amount {
-    /// The largest amount, which is also the largest in JSON: 10^12 thousandths.
+    /// The maximum amount, 10^12 thousandths. The same limit applies in JSON.
     pub const MAX: Self = Self(1_000_000_000_000 * THOUSANDTH);
 
-    /// Creates an amount of thousandths; at most [`Self::MAX`].
+    /// Creates an amount from a number of thousandths, saturating at [`Self::MAX`].
     #[must_use]
     pub const fn of_thousandths(thousandths: u64) -> Self {
         let amount = thousandths.saturating_mul(THOUSANDTH);
         if amount > Self::MAX.0 { Self::MAX } else { Self(amount) }
     }
 
-    /// Parses a text such as `8`, `0.5` or `0.000001`; `None` for others, and for amounts above [`Self::MAX`].
+    /// Parses a decimal such as `8`, `0.5` or `0.000001`. Returns `None` if it is malformed or exceeds [`Self::MAX`].
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (whole, decimals) = text.split_once('.').unwrap_or((text, "0"));
@@ -41,49 +42,49 @@ impl Amount {
         (amount <= Self::MAX.0).then_some(Self(amount))
     }
 
-    /// Takes an amount as records and answers have it: in thousandths, and as a text where these are too coarse.
+    /// Creates an amount from its representation in records and responses: a number of thousandths, plus an `exact`
+    /// decimal string if more precision is needed.
     #[must_use]
     pub fn of_record(thousandths: u64, exact: Option<&str>) -> Self {
         exact.and_then(Self::parse).unwrap_or(Self::of_thousandths(thousandths))
     }
 
-    /// Returns the whole thousandths, and drops the rest.
+    /// Returns the amount in thousandths, rounded down.
     #[must_use]
     pub const fn thousandths(self) -> u64 {
         self.0 / THOUSANDTH
     }
 
-    /// Returns the thousandths that are enough for this amount.
+    /// Returns the amount in thousandths, rounded up.
     #[must_use]
     pub const fn thousandths_up(self) -> u64 {
         self.0.div_ceil(THOUSANDTH)
     }
 
-    /// Returns the amount if thousandths are too coarse for it.
+    /// Returns `Some(self)` if the amount is not a whole number of thousandths.
     #[must_use]
     pub fn finer(self) -> Option<Self> {
         (!self.0.is_multiple_of(THOUSANDTH)).then_some(self)
     }
 
-    /// Returns whether this is nothing.
     #[must_use]
     pub const fn is_zero(self) -> bool {
         self.0 == 0
     }
 
-    /// Adds another amount; at most [`Self::MAX`].
+    /// Adds `other`, saturating at [`Self::MAX`].
     #[must_use]
     pub fn plus(self, other: Self) -> Self {
         Self(self.0.saturating_add(other.0).min(Self::MAX.0))
     }
 
-    /// Subtracts another amount; at least nothing.
+    /// Subtracts `other`, saturating at zero.
     #[must_use]
     pub fn minus(self, other: Self) -> Self {
         Self(self.0.saturating_sub(other.0))
     }
 
-    /// Returns whether this is at least a share of another amount, in percent.
+    /// Returns whether this amount is at least `percent` percent of `whole`.
     #[must_use]
     pub fn is_share_of(self, whole: Self, percent: u64) -> bool {
         u128::from(self.0) * 100 >= u128::from(whole.0) * u128::from(percent)
@@ -91,7 +92,7 @@ impl Amount {
 }
 
 impl fmt::Display for Amount {
-    /// Writes at least three decimal places: `0.500`, `0.000001`.
+    /// Formats the amount with at least three decimal places, such as `0.500` or `0.000001`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let unit = 1000 * THOUSANDTH;
         let decimals = format!("{:0PLACES$}", self.0 % unit);

@@ -1,12 +1,12 @@
-//! Strict JSON parsing: no duplicate members, and no numbers that change in JavaScript.
+//! Strict JSON parsing that rejects duplicate keys and numbers that JavaScript would round.
 //!
 //! ```
 //! assert!(strict::json::from_unique_json(br#"{"a": 1, "a": 2}"#).is_err());
 //! assert!(strict::json::from_kept_json(b"9007199254740993").is_err());
 //! ```
 //!
-//! Parsers disagree on which of two duplicate members counts, so a validator could see another value than the program
-//! that uses the document. Programs that read numbers as doubles change those with too many digits.
+//! Parsers disagree on which of two duplicate keys wins, so a validator could see a different value from the program
+//! that uses the document. Programs that read numbers as doubles round any number with too many digits.
 
 mod numbers;
 
@@ -17,22 +17,22 @@ use serde_json::{Map, Number, Value};
 
 pub use numbers::{ChangedNumber, changed_number};
 
-/// Parses JSON and rejects objects with duplicate members. Nesting is limited to 128 levels, and the text must be
-/// UTF-8.
+/// Parses JSON and rejects objects with duplicate keys. The input must be UTF-8, and nesting is limited to 128 levels.
 ///
 /// # Errors
-/// Errors of `serde_json`, and `duplicate member "…"`.
+/// Returns any `serde_json` parse error, or `duplicate member "…"` for a duplicate key.
 pub fn from_unique_json(text: &[u8]) -> Result<Value, serde_json::Error> {
     serde_json::from_slice::<Unique>(text).map(|unique| unique.0)
 }
 
-/// Parses JSON that will be stored: as [`from_unique_json`], and rejects numbers that do not round-trip through a
-/// double.
+/// Parses JSON that will be stored. Works like [`from_unique_json`], but also rejects numbers that do not round-trip
+/// through a double.
 ///
-/// Use it for new input. Stored documents may contain any numbers; parse them with [`from_unique_json`].
+/// Use this function for new input. Documents that are already stored may contain any number, so parse them with
+/// [`from_unique_json`].
 ///
 /// # Errors
-/// [`NotKept`]
+/// Returns [`NotKept`] if the input is rejected.
 pub fn from_kept_json(text: &[u8]) -> Result<Value, NotKept> {
     match from_unique_json(text) {
         Ok(value) => changed_number(text).map_or(Ok(value), |number| Err(NotKept::Number(number))),
@@ -43,13 +43,13 @@ pub fn from_kept_json(text: &[u8]) -> Result<Value, NotKept> {
     }
 }
 
-/// Error text of `serde_json` for a number that exceeds a double.
+/// Start of the `serde_json` error message for a number that is too large for a double.
 const OUT_OF_RANGE: &str = "number out of range";
 
-/// Reason why a text is rejected.
+/// The reason why [`from_kept_json`] rejected its input.
 #[derive(Debug)]
 pub enum NotKept {
-    /// The text is not JSON, or an object has duplicate members.
+    /// The input is not valid JSON, or an object has duplicate keys.
     Json(serde_json::Error),
     /// A number does not round-trip through a double.
     Number(ChangedNumber),
@@ -66,7 +66,7 @@ impl fmt::Display for NotKept {
 
 impl Error for NotKept {}
 
-/// Longest member name in an error, in characters.
+/// Maximum length of a key quoted in an error, in characters.
 const MAX_SHOWN_CHARS: usize = 64;
 
 struct Unique(Value);
@@ -77,7 +77,7 @@ impl<'de> Deserialize<'de> for Unique {
     }
 }
 
-/// Builds a value and checks the member names of each object.
+/// A serde visitor that builds a JSON value and rejects duplicate keys.
 struct Members;
 
 impl<'de> DeserializeSeed<'de> for Members {

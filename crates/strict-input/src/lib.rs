@@ -1,4 +1,5 @@
-//! Reads texts and JSON as others write them, without guessing: two readers of one input see the same, or an error.
+//! Strict parsing of text files and JSON from external sources. The parsers never guess, so two readers of the same
+//! input either see the same content or get an error.
 
 pub mod amount;
 pub mod json;

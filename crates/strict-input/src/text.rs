@@ -1,13 +1,13 @@
-//! Reads text files in the encodings that editors write: UTF-8 with or without a byte order mark, and UTF-16, with any
-//! line endings.
+//! Reads text files in the encodings that editors commonly write: UTF-8 with or without a byte order mark, and UTF-16,
+//! with any line endings.
 //!
 //! ```
 //! assert_eq!(strict::text::decode(b"\xef\xbb\xbfone\r\ntwo\r\n".to_vec())?, "one\ntwo\n");
 //! # Ok::<(), strict::text::NotText>(())
 //! ```
 //!
-//! Files with the same text decode to the same string, with `\n` as line ending. The encoding is never guessed: a file
-//! that is not text is an error with its cause. [`replace()`] writes a file as a whole.
+//! Files with the same text decode to the same string, with `\n` line endings. The encoding is never guessed, and a
+//! file that is not text yields an error that explains why. [`replace()`] writes a file atomically.
 
 mod replace;
 
@@ -30,25 +30,26 @@ const DOCUMENTS: [(&[u8], &str); 5] = [
     (b"\x1f\x8b", "a gzip-compressed file"),
 ];
 
-/// Start of a file in the age format. Its header is text, and a short payload may contain no control characters.
+/// Magic string at the start of an age-encrypted file. It must be checked explicitly, because the age header is text
+/// and a short payload may contain no control characters.
 const AGE_MAGIC: &[u8] = b"age-encryption.org/v1\n";
 
-/// Reason why a file is not text.
+/// The reason why a file could not be decoded as text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum NotText {
-    /// The file has another format, for example that of a word processor.
+    /// The file is in another known format, such as a word processor document.
     Document(&'static str),
-    /// The file contains bytes that are not UTF-8, probably letters in an older encoding.
+    /// The file contains invalid UTF-8, probably because it uses a legacy encoding.
     Encoding {
-        /// Line of the first such byte, starting at 1.
+        /// Line number of the first invalid byte, starting at 1.
         line: usize,
-        /// The byte.
+        /// The first invalid byte.
         byte: u8,
     },
-    /// The file is marked as UTF-16 or looks like it, but is malformed.
+    /// The file has a UTF-16 byte order mark or looks like UTF-16, but is malformed.
     Utf16,
-    /// The file is encrypted, or contains bytes that text files do not have, such as zeros.
+    /// The file is encrypted, or contains bytes such as NUL that do not occur in text.
     Binary,
 }
 
@@ -70,10 +71,11 @@ impl fmt::Display for NotText {
 
 impl std::error::Error for NotText {}
 
-/// Reads a text file of at most `max_bytes` bytes.
+/// Reads and decodes a text file of at most `max_bytes` bytes.
 ///
 /// # Errors
-/// Errors of `file`; `FileTooLarge` if it is longer; `InvalidData` with [`NotText`] as its source if it is not text.
+/// Returns any I/O error from `file`, `FileTooLarge` if the file exceeds the limit, or `InvalidData` with [`NotText`]
+/// as its source if the file is not text.
 pub fn read(file: impl Read, max_bytes: u64) -> io::Result<String> {
     let mut bytes = Vec::new();
     file.take(max_bytes.saturating_add(1)).read_to_end(&mut bytes)?;
@@ -86,10 +88,10 @@ pub fn read(file: impl Read, max_bytes: u64) -> io::Result<String> {
     decode(bytes).map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))
 }
 
-/// Decodes the bytes of a file. The result has no byte order mark, and `\n` as line ending.
+/// Decodes a file's contents. Removes any byte order mark and normalises line endings to `\n`.
 ///
 /// # Errors
-/// [`NotText`]
+/// Returns [`NotText`] if the contents are not text.
 pub fn decode(bytes: Vec<u8>) -> Result<String, NotText> {
     if let Some((_, kind)) = DOCUMENTS.iter().find(|(beginning, _)| bytes.starts_with(beginning)) {
         return Err(NotText::Document(kind));
@@ -114,7 +116,7 @@ fn utf8(mut bytes: Vec<u8>) -> Result<String, NotText> {
     }
     String::from_utf8(bytes).map_err(|why| {
         let (good, rest) = why.as_bytes().split_at(why.utf8_error().valid_up_to());
-        // Text in older encodings does not contain the control characters below the tab.
+        // Control characters below tab do not occur in legacy text encodings, so they indicate a binary file.
         if why.as_bytes().iter().any(|byte| *byte < b'\t') {
             return NotText::Binary;
         }
@@ -126,8 +128,8 @@ fn utf8(mut bytes: Vec<u8>) -> Result<String, NotText> {
     })
 }
 
-/// Decodes UTF-16, which is detected by its byte order mark or by an ASCII character at the start. `None` for other
-/// encodings.
+/// Decodes UTF-16, which is detected by a byte order mark or a leading ASCII character. Returns `None` if the input is
+/// not UTF-16.
 fn utf16(bytes: &[u8]) -> Option<Result<String, NotText>> {
     let (from_bytes, text): (fn([u8; 2]) -> u16, _) = match bytes {
         [0xff, 0xfe, text @ ..] => (u16::from_le_bytes, text),
@@ -142,7 +144,7 @@ fn utf16(bytes: &[u8]) -> Option<Result<String, NotText>> {
     Some(text.ok_or(NotText::Utf16))
 }
 
-/// Converts the line endings of Windows (CR LF) and classic Mac OS (CR).
+/// Converts Windows (CR LF) and classic Mac OS (CR) line endings to `\n`.
 fn with_plain_line_ends(text: String) -> String {
     match (text.contains('\r'), text.contains('\n')) {
         (false, _) => text,

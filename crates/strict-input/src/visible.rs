@@ -1,8 +1,9 @@
-//! Texts of others, made harmless for a terminal and for a page.
+//! Sanitises untrusted text for display in a terminal or on a web page.
 
 use std::borrow::Cow;
 
-/// Escapes deceptive characters in JSON text, which may reach a terminal. The value stays the same.
+/// Escapes deceptive characters in serialised JSON, which may be printed to a terminal. The JSON still parses to the
+/// same value.
 #[must_use]
 pub fn visible_in_json(json: &str) -> Cow<'_, str> {
     escaped(json, |c, shown| {
@@ -10,7 +11,7 @@ pub fn visible_in_json(json: &str) -> Cow<'_, str> {
     })
 }
 
-/// Escapes line breaks and tabs, so that a name chosen by another party cannot imitate the output of this program.
+/// Escapes line breaks and tabs, so that a name chosen by another party cannot imitate this program's output.
 #[must_use]
 pub fn one_line(text: &str) -> Cow<'_, str> {
     if text.contains(['\n', '\t']) {
@@ -20,26 +21,27 @@ pub fn one_line(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// Most spaces before a line. Both the indentation and the number of lines can depend on another member's text.
+/// Maximum indentation, in spaces. The limit is needed because another member's text can determine both the indentation
+/// and the number of lines.
 const MAX_INDENT: usize = 120;
 
-/// Indents all lines but the first, for the same reason.
+/// Indents every line except the first, so that text from another party cannot imitate this program's output.
 #[must_use]
 pub fn set_in(text: &str, by: usize) -> String {
     text.replace('\n', &format!("\n{}", " ".repeat(by.min(MAX_INDENT))))
 }
 
-/// Escapes characters that a terminal would interpret or hide: escape sequences, changes of direction, and invisible
-/// characters. Much of the output was written by untrusted parties.
+/// Escapes characters that a terminal would interpret or hide: escape sequences, bidirectional controls and invisible
+/// characters. Much of what cgs displays was written by untrusted parties.
 ///
-/// Invisible characters stay where they are spelling: between the letters of scripts that join them, in emoji, and the marks of
-/// direction in lines that run from right to left.
+/// Invisible characters are preserved where they are part of normal spelling: joiners between letters of joining
+/// scripts and within emoji, and directional marks in right-to-left lines.
 #[must_use]
 pub fn visible(text: &str) -> Cow<'_, str> {
     escaped(text, |c, shown| shown.extend(c.escape_unicode()))
 }
 
-/// Replaces deceptive characters by what `escape` writes.
+/// Replaces each deceptive character with the output of `escape`.
 fn escaped(text: &str, escape: impl Fn(char, &mut String)) -> Cow<'_, str> {
     if !text.contains(is_deceptive) {
         return Cow::Borrowed(text);
@@ -59,7 +61,7 @@ fn escaped(text: &str, escape: impl Fn(char, &mut String)) -> Cow<'_, str> {
             before = Some(c);
         }
     }
-    // Most texts with such characters have them as spelling only.
+    // Usually the invisible characters are all legitimate spelling, so nothing was escaped.
     if shown == text {
         Cow::Borrowed(text)
     } else {
@@ -72,7 +74,8 @@ fn is_deceptive(c: char) -> bool {
         '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{115f}' | '\u{1160}' | '\u{17b4}' | '\u{17b5}' | '\u{180b}'..='\u{180f}'
         | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{2800}' | '\u{3164}'
         | '\u{fe00}'..='\u{fe0f}' | '\u{feff}' | '\u{ffa0}' | '\u{fff0}'..='\u{fffb}' | '\u{e0000}'..='\u{e0fff}');
-    // Word processors use blanks of other widths, and Japanese texts one of the width of a letter. They look like blanks.
+    // Allow spaces of other widths, since they are visible as spaces. Word processors insert them, and Japanese text
+    // uses a full-width space.
     let is_blank = matches!(
         c,
         '\u{a0}' | '\u{2000}'..='\u{200a}' | '\u{202f}' | '\u{205f}' | '\u{3000}'
@@ -81,17 +84,17 @@ fn is_deceptive(c: char) -> bool {
     invisible || is_odd_space || (c.is_control() && !matches!(c, '\n' | '\t'))
 }
 
-/// Marks of direction, which word processors write into texts from right to left.
+/// Directional marks, which word processors insert into right-to-left text.
 const MARKS: [char; 3] = ['\u{200e}', '\u{200f}', '\u{61c}'];
 
-/// Returns whether an invisible character belongs to the spelling of the word around it.
+/// Returns whether an invisible character is part of the normal spelling of the surrounding word.
 fn is_spelling(before: Option<char>, c: char, after: Option<char>) -> bool {
     let Some(before) = before else { return false };
     match c {
-        // Letters that are joined, or not, without a blank between them.
+        // A zero-width joiner or non-joiner controls whether adjacent letters are connected.
         '\u{200c}' | '\u{200d}' if joins(before) => true,
         '\u{200d}' => is_symbol(before) && after.is_some_and(is_symbol),
-        // A place where a long word may be broken.
+        // A soft hyphen marks where a long word can be broken.
         '\u{ad}' => before.is_alphabetic() && after.is_none_or(|after| after.is_alphabetic() || after == '\n'),
         '\u{200b}' => has_no_blanks(before) && after.is_some_and(has_no_blanks),
         '\u{34f}' => ('\u{591}'..='\u{5f4}').contains(&before),
@@ -102,26 +105,27 @@ fn is_spelling(before: Option<char>, c: char, after: Option<char>) -> bool {
     }
 }
 
-/// Returns whether a letter belongs to a script whose letters are joined: from Arabic and Syriac to those of India and Mongolia.
+/// Returns whether a letter belongs to a joining script, such as Arabic, Syriac, the Indic scripts or Mongolian.
 fn joins(c: char) -> bool {
     matches!(c, '\u{600}'..='\u{8ff}' | '\u{900}'..='\u{dff}' | '\u{1000}'..='\u{109f}' | '\u{1780}'..='\u{18af}'
         | '\u{fb50}'..='\u{fdff}' | '\u{fe70}'..='\u{fefc}' | '\u{11000}'..='\u{11fff}')
         && !c.is_numeric()
 }
 
-/// Returns whether a letter belongs to a script without blanks between its words.
+/// Returns whether a letter belongs to a script that has no spaces between words.
 fn has_no_blanks(c: char) -> bool {
     matches!(c, '\u{e00}'..='\u{eff}' | '\u{1000}'..='\u{109f}' | '\u{1780}'..='\u{17ff}')
 }
 
-/// Returns whether a character is a symbol or emoji, or modifies one.
+/// Returns whether a character is a symbol, an emoji, or a modifier for either.
 fn is_symbol(c: char) -> bool {
     matches!(c, '©' | '®' | '\u{200d}' | '\u{2010}'..='\u{2bff}' | '\u{3030}' | '\u{303d}' | '\u{3297}' | '\u{3299}' | '\u{fe0f}'
         | '\u{1f000}'..='\u{1faff}')
         && !is_deceptive_alone(c)
 }
 
-/// Returns whether a character of the range of symbols changes the direction or breaks the line.
+/// Returns whether a character in the Unicode symbol ranges is deceptive in any context, for example because it changes
+/// the text direction or breaks the line.
 fn is_deceptive_alone(c: char) -> bool {
     matches!(c, '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{2800}')
 }
@@ -130,8 +134,8 @@ fn is_ideograph(c: char) -> bool {
     matches!(c, '\u{3400}'..='\u{4dbf}' | '\u{4e00}'..='\u{9fff}' | '\u{f900}'..='\u{faff}' | '\u{20000}'..='\u{3ffff}')
 }
 
-/// Returns whether most letters of a text run from right to left; `None` without letters. A text can begin with a name in another
-/// script.
+/// Returns whether the majority of letters in `text` are right-to-left, or `None` if it contains no letters. The first
+/// letter alone is unreliable, because text can start with a name in another script.
 #[must_use]
 pub fn is_right_to_left(text: &str) -> Option<bool> {
     let mut letters = 0_usize;

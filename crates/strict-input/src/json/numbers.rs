@@ -1,22 +1,22 @@
-//! Numbers that change when a program reads them as doubles, as JavaScript does.
+//! Detects JSON numbers that change value when they are read as doubles, as in JavaScript.
 
 use std::fmt;
 
-/// Number of digits up to which every decimal round-trips through a double.
+/// Any decimal with at most this many digits round-trips through a double.
 const ALWAYS_EXACT: usize = 15;
-/// Nesting limit; deeper documents are rejected by the parser.
+/// Maximum nesting depth. The JSON parser rejects deeper documents.
 const MAX_NESTING: usize = 128;
-/// Longest name or number in an error, in characters.
+/// Maximum length of a key or number quoted in an error, in characters.
 const MAX_SHOWN_CHARS: usize = 64;
 
 /// A number that does not round-trip through a double.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangedNumber {
-    /// Path of the number, for example `items[2].price`; empty for the whole text.
+    /// Path to the number, such as `items[2].price`. Empty if the number is the whole document.
     pub place: String,
-    /// The number in the text.
+    /// The number as written in the input.
     pub written: String,
-    /// The number after the round trip; `None` if it exceeds a double.
+    /// The number after the round trip, or `None` if it is too large for a double.
     pub becomes: Option<String>,
 }
 
@@ -50,10 +50,10 @@ fn truncate(text: &str) -> String {
     }
 }
 
-/// Returns the first number in a JSON text that does not round-trip through a double. `1.50` and `1e3` keep their
-/// values; `9007199254740993` and `1e400` do not.
+/// Returns the first number in a JSON document that does not round-trip through a double. For example, `1.50` and `1e3`
+/// keep their values, but `9007199254740993` and `1e400` do not.
 ///
-/// The result for invalid JSON is unspecified.
+/// The result is unspecified for invalid JSON.
 #[must_use]
 pub fn changed_number(json: &[u8]) -> Option<ChangedNumber> {
     let mut place = Vec::new();
@@ -101,9 +101,9 @@ pub fn changed_number(json: &[u8]) -> Option<ChangedNumber> {
     None
 }
 
-/// A step from a value to one of its parts.
+/// One segment of a path into a JSON value.
 enum Step<'a> {
-    /// Member name as it is written.
+    /// An object key, with its escape sequences not yet decoded.
     Member(&'a [u8]),
     Item(usize),
 }
@@ -112,7 +112,7 @@ fn is_in_number(byte: u8) -> bool {
     byte.is_ascii_digit() || matches!(byte, b'-' | b'+' | b'.' | b'e' | b'E')
 }
 
-/// Splits a text after its closing quotation mark.
+/// Splits input that starts inside a JSON string into the string's contents and everything after the closing quote.
 fn split_string(text: &[u8]) -> (&[u8], &[u8]) {
     let mut end = 0;
     while let Some(step) = text
@@ -131,7 +131,7 @@ fn split_string(text: &[u8]) -> (&[u8], &[u8]) {
     (text, &[])
 }
 
-/// Returns a number and its value after the round trip, if they differ.
+/// If a number changes in a round trip through a double, returns it as written together with its new value.
 fn round_trip_change(number: &[u8]) -> Option<(String, Option<String>)> {
     if number.len() <= ALWAYS_EXACT && !number.iter().any(|byte| matches!(byte, b'e' | b'E')) {
         return None;
@@ -145,7 +145,7 @@ fn round_trip_change(number: &[u8]) -> Option<(String, Option<String>)> {
     (!same).then(|| (written.to_owned(), Some(format_number(value))))
 }
 
-/// Normalizes a number to sign, significant digits and position of the decimal point. Equal numbers have equal forms.
+/// Normalises a number to its sign, significant digits and decimal point position, so that equal numbers compare equal.
 fn decimal(written: &str) -> (bool, String, i64) {
     let (mantissa, exponent) = written.split_once(['e', 'E']).unwrap_or((written, "0"));
     let (is_negative, mantissa) = mantissa
@@ -166,7 +166,7 @@ fn decimal(written: &str) -> (bool, String, i64) {
     )
 }
 
-/// Formats a number for an error.
+/// Formats a number for an error message.
 fn format_number(value: f64) -> String {
     if value == 0.0 || (1e-6..1e21).contains(&value.abs()) {
         value.to_string()

@@ -1,4 +1,4 @@
-//! Replaces files so that readers, and the next start after a power failure, find the old or the new content.
+//! Atomic file replacement. Readers see either the old or the new content, even after a power failure.
 
 use std::{
     ffi::OsStr,
@@ -15,25 +15,28 @@ use std::{
     time::Duration,
 };
 
-/// Names that are tried for the new file. Taken ones are of processes that were killed.
+/// Maximum number of temporary file names to try. A name can already be taken by a file that a killed process left
+/// behind.
 const MAX_NAMES: usize = 100;
 
-/// Age from which a new file is one that a killed process has left: writing takes seconds.
+/// Age after which a temporary file is assumed to have been left by a killed process. Writing a file takes only
+/// seconds.
 const MAX_AGE: Duration = Duration::from_secs(3600);
 
-/// Who can read a replaced file.
+/// The permissions to give a replaced file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access {
-    /// The same users as before; for a new file, those whom the umask allows.
+    /// Keep the existing file's permissions. A new file gets the default permissions allowed by the umask.
     Kept,
-    /// Its owner only.
+    /// Only the file's owner has access.
     Owner,
 }
 
-/// Replaces a file, or creates it. Of a symbolic link, the target is replaced. Devices and pipes are written to directly.
+/// Atomically replaces or creates a file. If `path` is a symbolic link, its target is replaced. Devices and pipes are
+/// written to directly.
 ///
 /// # Errors
-/// Errors of the file system. A file that was there before is unchanged.
+/// Returns any file system error, in which case an existing file is left unchanged.
 pub fn replace(path: &Path, content: &[u8], access: Access) -> io::Result<()> {
     let present = match fs::metadata(path) {
         Err(why) if why.kind() == ErrorKind::NotFound => None,
@@ -65,13 +68,13 @@ pub fn replace(path: &Path, content: &[u8], access: Access) -> io::Result<()> {
     };
     let written = write();
     if written.is_err() {
-        // The first error says more.
+        // Ignore a cleanup failure, because the original error is more informative.
         let _ = fs::remove_file(&new);
     }
     written
 }
 
-/// Removes new files of killed processes. One that cannot be removed is no reason against a replacement.
+/// Removes temporary files left by killed processes. Failures are ignored, so that they do not block the replacement.
 fn remove_left_behind(directory: &Path) {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     for entry in entries.filter(|entry| is_new_file(&entry.file_name())) {
@@ -83,7 +86,7 @@ fn remove_left_behind(directory: &Path) {
     }
 }
 
-/// Returns whether a name is one that [`create`] chooses.
+/// Returns whether `name` matches the pattern of the temporary files made by [`create`].
 fn is_new_file(name: &OsStr) -> bool {
     let is_number = |part: &str| !part.is_empty() && part.bytes().all(|digit| digit.is_ascii_digit());
     let numbers = name
@@ -93,7 +96,7 @@ fn is_new_file(name: &OsStr) -> bool {
     numbers.is_some_and(|(process, number)| is_number(process) && is_number(number))
 }
 
-/// Creates the new file beside the one that it will replace.
+/// Creates a temporary file in the same directory as the file that it will replace.
 fn create(directory: &Path, access: Access) -> io::Result<(File, PathBuf)> {
     static NUMBER: AtomicU64 = AtomicU64::new(0);
     let mode = match access {
@@ -111,10 +114,11 @@ fn create(directory: &Path, access: Access) -> io::Result<(File, PathBuf)> {
     Err(taken)
 }
 
-/// Makes new names in a directory durable, if its file system can: shares of other machines often cannot.
+/// Syncs a directory so that its new entries are durable. Succeeds without effect if the file system does not support
+/// this, which is common for network shares.
 ///
 /// # Errors
-/// The disk fails.
+/// Returns any other I/O error, such as a disk failure.
 pub fn sync_directory(directory: &Path) -> io::Result<()> {
     match File::open(directory).and_then(|opened| opened.sync_all()) {
         Err(why) if matches!(why.kind(), InvalidInput | PermissionDenied | Unsupported) => Ok(()),
