@@ -1,7 +1,7 @@
-//! Background tasks that do not end in silence, and what they share.
+//! Panic handling for background tasks and their shared state.
 //!
-//! A panic ends only the task in which it happens. Nobody waits for a task that runs as long as its process, so the process would
-//! go on without that part. [`restarted`] runs such a task again.
+//! A panic terminates only the task in which it occurs. A task that runs for the lifetime of its process is never
+//! joined, so the process would silently continue without it. [`restarted`] restarts such a task.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -13,34 +13,34 @@ use std::{
 
 use tokio::time::{Instant, sleep};
 
-/// Shortest and longest pause before a task is started again.
+/// Minimum and maximum delay before a task is restarted.
 const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 
-/// A mutex that can still be locked after a panic. Its value is then as the panic has left it.
+/// A mutex that ignores poisoning. After a panic, it can still be locked, and its value is whatever the panicking code
+/// left.
 #[derive(Debug, Default)]
 pub struct Mutex<T>(std::sync::Mutex<T>);
 
 impl<T> Mutex<T> {
-    /// Creates a mutex with this value.
     pub const fn new(value: T) -> Self {
         Self(std::sync::Mutex::new(value))
     }
 
-    /// Waits until nobody else has locked the mutex, and locks it.
+    /// Acquires the mutex, blocking until it is available.
     pub fn lock(&self) -> MutexGuard<'_, T> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// A task panicked. The panic hook has logged the place and the reason.
+/// A task panicked. The panic hook has already logged the location and message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("internal error: a task panicked (see log)")]
 pub struct Panicked;
 
-/// Returns the output of a future.
+/// Awaits a future and converts a panic into an error.
 ///
 /// # Errors
-/// [`Panicked`] if the future panics. State that it shares with others may be incomplete.
+/// Returns [`Panicked`] if the future panics. Any state that it shares may then be inconsistent.
 pub async fn caught<T>(work: impl Future<Output = T>) -> Result<T, Panicked> {
     let mut work = pin!(work);
     std::future::poll_fn(|context| {
@@ -54,7 +54,8 @@ pub async fn caught<T>(work: impl Future<Output = T>) -> Result<T, Panicked> {
     .await
 }
 
-/// Runs `work` until it returns. If it panics, logs that and runs it again after a pause, which grows with each panic in a row.
+/// Runs `work` until it returns. If it panics, logs the failure and restarts it after a delay that grows with each
+/// consecutive panic.
 pub async fn restarted<T, F: Future<Output = T>>(name: &str, mut work: impl FnMut() -> F) -> T {
     let (shortest, longest) = PAUSES;
     let mut pause = shortest;
