@@ -1,33 +1,35 @@
-//! Clauses of a text: the units that people number, and that they change independently.
+//! Splits a document into clauses, which are the units that people number and edit independently.
 
 mod matching;
 
 pub(crate) use matching::{Added, Aligned};
 
-/// A paragraph, or a part of one that starts with its own number.
+/// A paragraph, or a part of a paragraph that starts with its own number.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Clause<'a> {
-    /// The number in the text, `3`, `3.1` or `§ 3`; else its place, if no clause has one.
+    /// The clause number as written, such as `3`, `3.1` or `§ 3`. If no clause in the document is numbered, this is the
+    /// clause's position.
     pub number: String,
-    /// The text after its number.
+    /// The clause text that follows the number.
     pub text: &'a str,
-    /// The number with the characters around it, as in the text.
+    /// The number exactly as written, including the surrounding punctuation and whitespace.
     pub(crate) mark: &'a str,
-    /// Line breaks and other blanks after the clause.
+    /// Line breaks and other whitespace after the clause.
     pub(crate) gap: &'a str,
 }
 
 impl Clause<'_> {
-    /// Returns the number that the text has before the clause; `None` if it was counted, or is a part of [`Self::text`].
+    /// Returns the number written in front of the clause. Returns `None` if the number was derived from the clause's
+    /// position, or is part of [`Self::text`].
     #[must_use]
     pub fn own_number(&self) -> Option<&str> {
         (!self.mark.is_empty()).then_some(self.number.as_str())
     }
 }
 
-/// Splits a text into clauses: at empty lines, and at numbers that begin a line. In a text that has neither, each line is a
-/// clause.
+/// Splits a document into clauses at blank lines and at lines that start with a number. If the document has neither,
+/// each line is a clause.
 #[must_use]
 pub fn clauses(text: &str) -> Vec<Clause<'_>> {
     let starts = starts(text);
@@ -61,7 +63,7 @@ pub fn clauses(text: &str) -> Vec<Clause<'_>> {
     starts.iter().zip(ends).enumerate().filter_map(clause).collect()
 }
 
-/// Returns the first byte of each clause.
+/// Returns the byte offset at which each clause starts.
 fn starts(text: &str) -> Vec<usize> {
     let has_gaps = text.trim().lines().any(|line| line.trim().is_empty());
     let is_list = !has_gaps && !text.lines().any(|line| number(line).is_some());
@@ -83,7 +85,7 @@ fn first_number(clause: &str) -> Option<(&str, usize)> {
     clause.lines().next().and_then(number)
 }
 
-/// Words before the number in the heading of a clause, in lower case.
+/// Lower-case words that can precede the number in a clause heading.
 const HEADINGS: [&str; 14] = [
     "article",
     "art.",
@@ -101,11 +103,11 @@ const HEADINGS: [&str; 14] = [
     "paragraph",
 ];
 
-/// Longest heading, in characters.
+/// Maximum length of a heading, in characters.
 const MAX_HEADING_CHARS: usize = 120;
 
-/// Returns the number in a heading such as `Article 1 – Purpose`. A sentence about another clause, such as `Article 5 applies.`,
-/// has none.
+/// Returns the number in a heading such as `Article 1 – Purpose`. Returns `None` for a sentence that refers to another
+/// clause, such as `Article 5 applies.`
 pub(crate) fn heading(line: &str) -> Option<&str> {
     let line = line.trim();
     let (word, rest) = line.split_once(char::is_whitespace)?;
@@ -125,8 +127,8 @@ pub(crate) fn heading(line: &str) -> Option<&str> {
     (is_number && (after.is_empty() || is_title)).then_some(number)
 }
 
-/// Returns the number that begins a line, and its length with the blanks: of `3. `, `3.1) ` or `§ 3 `. The words of a heading stay
-/// in its text, so its length is 0.
+/// Returns the clause number at the start of a line, and the length of the whole prefix including whitespace (such as
+/// `3. `, `3.1) ` or `§ 3 `). For a heading the length is 0, because the heading remains part of the clause text.
 fn number(line: &str) -> Option<(&str, usize)> {
     if let Some(number) = heading(line) {
         return Some((number, 0));

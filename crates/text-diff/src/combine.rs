@@ -1,4 +1,4 @@
-//! Three-way merge by clause and JSON member, in which a person decides the conflicts.
+//! Three-way merge by clause and by JSON field, in which the user resolves the conflicts.
 
 mod text;
 
@@ -8,39 +8,42 @@ use strict_input::json::NotKept;
 
 use crate::diff::{common_ends, editable};
 
-/// A place that both changes touch.
+/// A part of the document that both sides changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Conflict {
-    /// Names of the JSON members that lead to the place; empty for a plain text.
+    /// JSON field names that lead to the conflict. Empty for a plain text document.
     pub path: Vec<String>,
-    /// Number of the clause before both changes; for new clauses, that of the clause before them. `None` for JSON.
+    /// The clause's number in the base version. For new clauses, the number of the preceding clause. `None` for a
+    /// conflict between JSON values.
     pub clause: Option<String>,
-    /// The text before both changes; `None` if it is new.
+    /// The text in the base version, or `None` if the text is new.
     pub before: Option<String>,
-    /// The text of one change; `None` if it was removed.
+    /// The text in the `mine` version, or `None` if that side removed it.
     pub mine: Option<String>,
-    /// The text of the other change; `None` if it was removed.
+    /// The text in the `theirs` version, or `None` if that side removed it.
     pub theirs: Option<String>,
-    /// The line breaks between two clauses of the text; empty for JSON.
+    /// The line breaks that separate clauses in this document. Empty for JSON values.
     pub gap: &'static str,
 }
 
-/// Decision about a [`Conflict`].
+/// The resolution of a [`Conflict`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Decision {
-    /// One change.
+    /// Keep the `mine` version.
     Mine,
-    /// The other change.
+    /// Keep the `theirs` version.
     Theirs,
-    /// Another text; an empty one removes the place. It must be JSON where the texts of the conflict are.
+    /// Use this text instead, or remove the conflicting part if the text is empty. Must be valid JSON if the
+    /// conflicting versions are JSON.
     Text(String),
 }
 
-/// Merges two changes of `base`, and asks `decide` about each place that both touch, in the order of the document.
+/// Merges two changed versions of `base`, and calls `decide` for each conflict in document order.
 ///
 /// # Errors
-/// The fault of a [`Decision::Text`] that must be JSON, in words. `decide` was last called for its place.
+/// Returns an error message if a [`Decision::Text`] must be JSON but is not. The error belongs to the last conflict
+/// passed to `decide`.
 pub fn combine(
     base: &Value,
     mine: &Value,
@@ -59,15 +62,15 @@ pub fn combine(
 
 struct Merge<'a> {
     path: Vec<String>,
-    /// Effort that is left for all texts of the document together.
+    /// Remaining work budget for line-based merges, shared by all strings in the document.
     effort: usize,
-    /// The line breaks between two clauses of the present text.
+    /// The line breaks that separate clauses in the string being merged.
     gap: &'static str,
     decide: &'a mut dyn FnMut(&Conflict) -> Decision,
 }
 
 impl Merge<'_> {
-    /// Merges a value. `None` is a missing one.
+    /// Merges the base, mine and theirs versions of a value. `None` means that the value is absent.
     fn value(&mut self, values: [Option<&Value>; 3]) -> Result<Option<Value>, String> {
         let [base, mine, theirs] = values;
         if mine == theirs || theirs == base {
@@ -119,7 +122,7 @@ impl Merge<'_> {
         value
     }
 
-    /// Asks about a whole value.
+    /// Asks `decide` to resolve a conflict over an entire value.
     fn choice(&mut self, values: [Option<&Value>; 3]) -> Result<Option<Value>, String> {
         let are_texts = values.iter().flatten().all(|value| value.is_string());
         let shown = |value: &Value| match value.as_str().filter(|_| are_texts) {
@@ -150,7 +153,7 @@ impl Merge<'_> {
         }
     }
 
-    /// Merges three versions of a text; `None` is a missing one.
+    /// Merges three versions of a clause, and asks `decide` if they conflict. `None` means that the clause is absent.
     fn decided(&mut self, number: &str, texts: [Option<String>; 3]) -> Option<String> {
         let [before, mine, theirs] = &texts;
         if mine == theirs || mine == before || theirs == before {
@@ -178,33 +181,34 @@ impl Merge<'_> {
     }
 }
 
-/// Returns the changed one of two versions; mine, if both have changed.
+/// Returns the version that differs from the base, preferring `mine` if both do.
 fn either<T: PartialEq>([before, mine, theirs]: [T; 3]) -> T {
     if mine == before { theirs } else { mine }
 }
 
-// Three-way merge of documents: of the version that two changes are based on, and both changes.
+// Three-way merge of documents: a base version and two changed versions derived from it.
 
-/// Most effort for the texts of a document: the sum of the squares of their changed lines, with which the time for a merge grows.
-/// Other members choose them. One text can have 10,000 lines between the beginning and the end that all versions share.
+/// Work budget for merging all strings in a document, measured as the sum of the squares of their changed line counts.
+/// Merge time grows with this sum, and other members control the input. The budget allows a single string to have
+/// 10,000 lines between the prefix and suffix that all versions share.
 const MAX_EFFORT: usize = 10_000 * 10_000;
 
-/// Shortest marker of a conflict.
+/// Minimum length of a conflict marker.
 const MARKER_LENGTH: usize = 7;
 
-/// The result of a merge.
+/// The outcome of a three-way merge.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Merged {
-    /// Both changes.
+    /// The merged document, containing both changes.
     Clean(Value),
-    /// Both changes touch the same place, which the text shows between markers of this length. Without markers the text is
-    /// malformed JSON.
+    /// The changes conflict. Holds the text with conflict markers, and the length of those markers. If the text
+    /// contains no markers, the merge produced malformed JSON.
     Conflict(String, usize),
-    /// The texts differ too much.
+    /// The versions differ too much to be merged within the work budget.
     TooDifferent,
 }
 
-/// Merges two changes of `base`. `other` describes the origin of `theirs` in the markers of a conflict.
+/// Merges two changed versions of `base`. `other` labels the `theirs` side in conflict markers.
 #[must_use]
 pub fn merge(base: &Value, mine: &Value, theirs: &Value, other: &str) -> Merged {
     let mut effort = MAX_EFFORT;
@@ -227,7 +231,7 @@ pub fn merge(base: &Value, mine: &Value, theirs: &Value, other: &str) -> Merged 
     }
 }
 
-/// Whether a text has a marker of a conflict.
+/// Returns whether `text` contains a conflict marker of the given length.
 #[must_use]
 pub fn has_markers(text: &str, length: usize) -> bool {
     text.lines().any(|line| {
@@ -237,7 +241,8 @@ pub fn has_markers(text: &str, length: usize) -> bool {
     })
 }
 
-/// Merges JSON member by member; `None` if both changes touch the same one. A missing member is `None`.
+/// Merges JSON values field by field, and returns `None` if the changes conflict. The inner `None` represents an absent
+/// field.
 fn by_member(values: [Option<&Value>; 3], effort: &mut usize) -> Option<Option<Value>> {
     let [base, mine, theirs] = values;
     if mine == theirs || theirs == base {
@@ -264,8 +269,8 @@ fn by_member(values: [Option<&Value>; 3], effort: &mut usize) -> Option<Option<V
     }
 }
 
-/// Merges texts line by line. Returns the text, as an error if it has conflicts, with the length of their markers; `None` if
-/// the texts differ too much for the effort that is left.
+/// Merges strings line by line. Returns the merged text (as `Err` if it contains conflicts) and the conflict marker
+/// length. Returns `None` if the merge would exceed the remaining `effort`.
 fn lines([base, mine, theirs]: [&str; 3], effort: &mut usize) -> Option<(Result<String, String>, usize)> {
     let changed = changed_lines(base, mine).max(changed_lines(base, theirs));
     *effort = effort.checked_sub(changed.saturating_mul(changed))?;
@@ -283,14 +288,14 @@ fn lines([base, mine, theirs]: [&str; 3], effort: &mut usize) -> Option<(Result<
     ))
 }
 
-/// Returns the number of lines between the common beginning and the common end of two texts.
+/// Returns the total number of lines in both strings, excluding their common prefix and suffix.
 fn changed_lines(one: &str, other: &str) -> usize {
     let [one, other] = [one, other].map(|text| text.lines().collect::<Vec<_>>());
     let (begin, end) = common_ends(&one, &other);
     one.len() + other.len() - 2 * (begin + end)
 }
 
-/// Names both sides in the markers.
+/// Replaces the `ours` and `theirs` labels in conflict markers with readable descriptions.
 fn name_sides(text: &str, length: usize, other: &str) -> String {
     let [mine, theirs] = ['<', '>'].map(|mark| mark.to_string().repeat(length));
     let name = |line: &str| match line.trim_end_matches('\n') {

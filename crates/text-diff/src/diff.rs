@@ -3,12 +3,12 @@ use std::time::Duration;
 use serde_json::Value;
 use similar::TextDiff;
 
-/// Time limit for finding the shortest difference. Unrelated texts, which any member can propose, would take hours;
-/// after the limit the difference is longer than necessary.
+/// Time limit for finding a minimal diff. Any member can propose a completely unrelated document, for which the search
+/// would take hours. Once the limit is reached, the diff is longer than necessary.
 const DIFF_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns the difference of two texts as a unified diff with three lines of context; empty if they are equal. After a
-/// changed long line, lines with `\` show the changed words.
+/// Returns a unified diff of two strings with three lines of context, or an empty string if they are equal. A changed
+/// long line is followed by lines starting with `\` that show the changed words.
 #[must_use]
 pub fn texts(old_name: &str, new_name: &str, old: &str, new: &str) -> String {
     if old == new {
@@ -23,13 +23,13 @@ pub fn texts(old_name: &str, new_name: &str, old: &str, new: &str) -> String {
     )
 }
 
-/// Returns the difference of two records without a header. `None` is a missing record.
+/// Returns a diff of two records, without a file header. `None` means that the record does not exist.
 #[must_use]
 pub fn changes(before: Option<&Value>, after: Option<&Value>) -> String {
     changes_within(DIFF_TIMEOUT, before, after)
 }
 
-/// As [`changes`], with a time limit for finding the shortest difference.
+/// Like [`changes`], but with a custom time limit for finding a minimal diff.
 #[must_use]
 pub fn changes_within(timeout: Duration, before: Option<&Value>, after: Option<&Value>) -> String {
     let [before, after] = render_both(before, after);
@@ -45,14 +45,15 @@ fn diff<'a>(timeout: Duration, old: &'a str, new: &'a str) -> TextDiff<'a, 'a, '
     TextDiff::configure().timeout(timeout).diff_lines(old, new)
 }
 
-/// Returns the difference of two documents in the layout of [`lines`](crate::lines()).
+/// Returns a diff of two documents, each rendered by [`lines`](crate::lines()).
 #[must_use]
 pub fn documents(old_name: &str, new_name: &str, old: &Value, new: &Value) -> String {
     let [old, new] = render_both(Some(old), Some(new));
     texts(old_name, new_name, &old, &new)
 }
 
-/// Renders two documents in the same layout. A string and equal-looking JSON render differently.
+/// Renders two documents in the same layout, such that a string never looks identical to the JSON value that it spells
+/// out.
 fn render_both(old: Option<&Value>, new: Option<&Value>) -> [String; 2] {
     let are_texts = [old, new].into_iter().flatten().all(Value::is_string);
     [old, new].map(|document| match document {
@@ -62,15 +63,16 @@ fn render_both(old: Option<&Value>, new: Option<&Value>) -> [String; 2] {
     })
 }
 
-// Changes within long lines. Word processors save a paragraph as one line, in which a changed word is hard to find.
+// Highlights changes within long lines. Word processors save each paragraph as one line, in which a changed word is
+// hard to spot.
 
-/// Length from which a line is long, and maximum length of its changed part, in bytes.
+/// Length in bytes at which a line counts as long. Also the maximum length of the changed part that is highlighted.
 const LONG_LINE_BYTES: usize = 160;
 
-/// Words of context on each side of a change.
+/// Number of context words shown on each side of a change.
 const CONTEXT_WORDS: usize = 4;
 
-/// Adds the changed words after each pair of long lines that differ only in a few words.
+/// Annotates a diff by appending the changed words to each pair of long lines that differ in only a few words.
 pub(crate) fn with_changed_words(difference: &str) -> String {
     let mut marked = String::with_capacity(difference.len());
     let mut removed = Vec::new();
@@ -87,7 +89,7 @@ pub(crate) fn with_changed_words(difference: &str) -> String {
             removed.clear();
             added.clear();
         }
-        // The lines before the first hunk are the header.
+        // Lines before the first hunk belong to the diff header.
         is_in_hunk |= line.starts_with("@@");
         match line.chars().next() {
             Some('-') if is_in_hunk => removed.push(line),
@@ -99,8 +101,8 @@ pub(crate) fn with_changed_words(difference: &str) -> String {
     marked + &changed_words(&removed, &added).unwrap_or_default()
 }
 
-/// Returns the words that differ between a removed and an added line; `None` if the lines are short or differ too
-/// much.
+/// Returns the words that differ between a removed line and an added line, or `None` if the lines are short or differ
+/// too much.
 fn changed_words(removed: &[&str], added: &[&str]) -> Option<String> {
     let ([old], [new]) = (removed, added) else { return None };
     if old.len().max(new.len()) < LONG_LINE_BYTES {
@@ -125,7 +127,7 @@ fn changed_words(removed: &[&str], added: &[&str]) -> Option<String> {
     Some(format!("\\ before: {}\n\\ now:    {}\n", part(&old)?, part(&new)?))
 }
 
-/// Returns how many items two lists have in common at their beginning, and how many at their end.
+/// Returns the lengths of the common prefix and the common suffix of two lists.
 pub(crate) fn common_ends(one: &[&str], other: &[&str]) -> (usize, usize) {
     let begin = one.iter().zip(other).take_while(|(one, other)| one == other).count();
     let rest = one.len().min(other.len()) - begin;
@@ -133,15 +135,16 @@ pub(crate) fn common_ends(one: &[&str], other: &[&str]) -> (usize, usize) {
     (begin, ends.take_while(|(one, other)| one == other).count())
 }
 
-/// Spaces per level.
+/// Number of spaces per indentation level.
 const INDENT: usize = 2;
-/// Most spaces before a line. Without a limit, a deeply nested list would grow to more than a hundred times its size.
+/// Maximum indentation, in spaces. Without a limit, rendering a deeply nested list would increase its size more than a
+/// hundredfold.
 const MAX_INDENT: usize = 16 * INDENT;
 
-/// Renders a document: a string as plain text, any other value as JSON with one member per line.
+/// Renders a document for display: a string as plain text, and any other value as JSON with one field per line.
 ///
-/// A text of several lines inside of JSON follows its name, with `|` before each line, so that no line looks like a
-/// member. The result is for people; it is not valid JSON.
+/// A multi-line string inside JSON is printed below its field name, with each line prefixed by `|` so that it cannot be
+/// mistaken for a field. The output is meant for people and is not valid JSON.
 #[must_use]
 pub fn lines(document: &Value) -> String {
     match document {
@@ -150,7 +153,7 @@ pub fn lines(document: &Value) -> String {
     }
 }
 
-/// Returns a document as people edit it, and whether it is a text instead of JSON.
+/// Returns a document in editable form, and whether that form is plain text rather than JSON.
 #[must_use]
 pub fn editable(document: &Value) -> (String, bool) {
     match document {
@@ -159,7 +162,7 @@ pub fn editable(document: &Value) -> (String, bool) {
     }
 }
 
-/// Renders a document as a part of another one: a plain text becomes a JSON string.
+/// Renders a value as it would appear inside another document, so that plain text is shown as a JSON string.
 pub(crate) fn nested(document: &Value) -> String {
     let mut text = String::new();
     write(&mut text, document, 0);
@@ -181,7 +184,7 @@ fn write(out: &mut String, value: &Value, indent: usize) {
     }
 }
 
-/// Returns whether a value is a text of several lines.
+/// Returns whether `value` is a multi-line string.
 fn has_lines(value: &Value) -> bool {
     value
         .as_str()
@@ -202,7 +205,7 @@ fn list<'a>(
             *out += &format!("{}: ", Value::from(name.as_str()));
         }
         write(out, item, indent + INDENT);
-        // After a text of several lines, a comma would look like a part of it.
+        // Omit the comma after a multi-line string, where it would look like part of the string.
         if number < last && !has_lines(item) {
             out.push(',');
         }
@@ -211,7 +214,7 @@ fn list<'a>(
     out.push(close);
 }
 
-/// Appends the lines of a text, and whether the last one has a line ending.
+/// Appends a multi-line string as `|`-prefixed lines, plus a note if it lacks a trailing newline.
 fn block(out: &mut String, text: &str, indent: usize) {
     out.push('|');
     let whole = text.strip_suffix('\n');

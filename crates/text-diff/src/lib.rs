@@ -1,4 +1,4 @@
-//! Renders JSON documents and texts line by line, and the differences between them; merges concurrent changes.
+//! Renders JSON and plain text documents line by line, computes diffs between them, and merges concurrent changes.
 //!
 //! ```
 //! use serde_json::json;
@@ -7,8 +7,8 @@
 //! assert!(difference.contains("-  \"rows\": 1\n+  \"rows\": 2\n"));
 //! ```
 //!
-//! A contract is JSON or plain text, and JSON may contain texts of several lines. [`lines()`] keeps the lines of such
-//! texts, so that [`changes`] shows a changed line as one line.
+//! A contract is either JSON or plain text, and JSON can contain multi-line strings. [`lines()`] preserves the line
+//! breaks in those strings, so that [`changes`] shows a one-line edit as a one-line diff.
 
 mod clauses;
 mod combine;

@@ -1,32 +1,33 @@
-//! The structure that readers see in a text: its title, its headings, and the marks of sub-clauses. It is for layout alone. Nothing is
-//! compared or signed by it.
+//! Detects the visible structure of a document: its title, headings and sub-clause markers. The structure is used only
+//! for layout and never affects what is compared or signed.
 
 use crate::clauses::{Clause, heading};
 
-/// Longest title or heading, in characters.
+/// Maximum length of a title or heading, in characters.
 const MAX_HEADLINE_CHARS: usize = 120;
 
-/// Longest one that is the first line of a paragraph, in characters. Lines of a text that was wrapped by hand are longer.
+/// Maximum length, in characters, of a title or heading that is the first line of a multi-line paragraph. The lines of
+/// hard-wrapped prose are longer than this.
 const MAX_FIRST_LINE_CHARS: usize = 60;
 
-/// Ends of sentences and of their parts, which titles and headings do not have.
+/// Punctuation that ends a sentence or phrase. Titles and headings do not end with these characters.
 const ENDS: [char; 12] = ['.', ',', ';', ':', '!', '?', '…', '。', '、', '؟', '،', '؛'];
 
-/// The function of a clause in its text.
+/// The structural role of a clause in its document.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// Its first line is the title of the text.
+    /// The clause's first line is the document title.
     Title,
-    /// Its first line is a heading. Headings with a higher level belong to the one before.
+    /// The clause's first line is a heading. A heading with a higher level is nested under the preceding heading.
     Heading {
-        /// The number of parts of its number, and 0 without one.
+        /// Number of components in the heading's number (2 for `4.1`), or 0 if it is unnumbered.
         level: usize,
     },
-    /// It is a clause like any other.
+    /// An ordinary clause.
     Clause,
 }
 
-/// Returns the title of a text: its first line, if that is one.
+/// Returns the first line of a document if it looks like a title.
 #[must_use]
 pub fn title(text: &str) -> Option<&str> {
     let clauses = crate::clauses(text);
@@ -34,13 +35,13 @@ pub fn title(text: &str) -> Option<&str> {
     (clauses.len() > 1 && is_title(first)).then(|| first_line(first.text))
 }
 
-/// Returns the function of each clause of a text.
+/// Returns the structural role of each clause in a document.
 #[must_use]
 pub fn roles(clauses: &[Clause<'_>]) -> Vec<Role> {
     let has_title = clauses.len() > 1 && clauses.first().is_some_and(is_title);
     let has_numbers = clauses.iter().any(|clause| level(clause) > 0);
     let mut roles = vec![Role::Clause; clauses.len()];
-    // A heading has a text below it, or a heading of a higher level. Items of a list have neither.
+    // A heading must be followed by body text or by a subheading. List items are followed by neither.
     let mut next: Option<Role> = None;
     for (clause, role) in clauses.iter().zip(&mut roles).rev() {
         let level = level(clause);
@@ -53,7 +54,7 @@ pub fn roles(clauses: &[Clause<'_>]) -> Vec<Role> {
                 Some(Role::Title) | None => false,
             };
         if is_marked && is_headline(clause.text) && mark(clause.text).is_none_or(|mark| mark.level == 0) {
-            // An item of a list is no text below the item before it.
+            // A list item does not count as body text for the preceding item.
             let found = Role::Heading { level };
             next = Some(found);
             if has_text_below {
@@ -69,7 +70,7 @@ pub fn roles(clauses: &[Clause<'_>]) -> Vec<Role> {
     roles
 }
 
-/// Returns the first line of a clause, which is its heading if it has one.
+/// Returns the first line of a clause, which is the heading if the clause has one.
 #[must_use]
 pub fn first_line(text: &str) -> &str {
     text.lines().next().unwrap_or_default().trim()
@@ -85,7 +86,7 @@ fn is_headline(text: &str) -> bool {
     let mut below = text.trim_end().lines().skip(1);
     let most = match below.next().map(str::trim_start) {
         None => MAX_HEADLINE_CHARS,
-        // The line goes on.
+        // The sentence continues on the next line, so this line is not a heading.
         Some(next) if next.starts_with(char::is_lowercase) || line.contains(". ") => return false,
         Some(_) => MAX_FIRST_LINE_CHARS,
     };
@@ -104,7 +105,7 @@ fn is_capital(line: &str) -> bool {
     line.chars().any(char::is_uppercase) && !line.chars().any(char::is_lowercase)
 }
 
-/// Returns the number of parts of a clause's number: 2 for `4.1`, 0 without one.
+/// Returns the number of components in a clause's number: 2 for `4.1`, or 0 if the clause is unnumbered.
 fn level(clause: &Clause<'_>) -> usize {
     let parts = |number: &str| number.split('.').filter(|part| !part.is_empty()).count();
     let own = clause.own_number().or_else(|| heading(first_line(clause.text)));
@@ -115,22 +116,22 @@ fn level(clause: &Clause<'_>) -> usize {
     own.or_else(section).map(parts).unwrap_or_default()
 }
 
-/// The number or sign with which a sub-clause begins.
+/// The number or bullet that starts a sub-clause.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Mark {
-    /// Its bytes, with the blanks after it.
+    /// Length of the marker in bytes, including the whitespace after it.
     pub length: usize,
-    /// 0 for sections such as `1.1`, 1 for `(a)`, `2)` and `–`, 2 for `(iv)`.
+    /// Nesting level: 0 for sections such as `1.1`, 1 for `(a)`, `2)` and `–`, and 2 for `(iv)`.
     pub level: usize,
 }
 
-/// Longest number of a sub-clause, in characters: `(xviii)` has seven.
+/// Maximum length of a sub-clause number in characters, excluding parentheses. This is enough for `(xviii)`.
 const MAX_MARK_CHARS: usize = 5;
 
-/// Signs that begin the items of a list.
+/// Characters that start a list item.
 const BULLETS: [char; 7] = ['•', '·', '–', '—', '-', '*', '▪'];
 
-/// Returns the mark with which a line begins; `None` for one without.
+/// Returns the sub-clause marker at the start of a line, if any.
 #[must_use]
 pub fn mark(line: &str) -> Option<Mark> {
     let start = line.len() - line.trim_start_matches(' ').len();
@@ -164,7 +165,7 @@ pub fn mark(line: &str) -> Option<Mark> {
     })
 }
 
-/// Returns whether a sign is the number of a section: `1.1`, `4.2.1.` or `1.01(a)`.
+/// Returns whether `sign` is a section number such as `1.1`, `4.2.1.` or `1.01(a)`.
 fn is_section(sign: &str) -> bool {
     let (number, rest) = sign.split_at(sign.find('(').unwrap_or(sign.len()));
     let parts: Vec<&str> = number.trim_end_matches('.').split('.').collect();
@@ -193,7 +194,7 @@ mod tests {
         ] {
             assert_eq!(title(text), expected, "{text}");
         }
-        // A paragraph that was wrapped by hand.
+        // The first line of a hard-wrapped paragraph is not a title.
         let wrapped = format!(
             "The parties agree that {} stay in\nZurich for good.\n\nMore.",
             "all of these data ".repeat(3)
@@ -223,7 +224,7 @@ mod tests {
             [(1, "Article 1 – Purpose")]
         );
         assert_eq!(headings("Lease\n\nPurpose\n\nWe train.\n"), [(0, "Purpose")]);
-        // Items of a list, and clauses that are sentences.
+        // Neither list items nor clauses that are full sentences count as headings.
         assert!(headings("1. Apples\n2. Pears").is_empty() && headings("1. Purpose.\n\n2. Data.\n").is_empty());
     }
 

@@ -1,6 +1,6 @@
 //! Formats message fragments as prose.
 
-/// Begins a text with a capital letter, and ends it with a full stop.
+/// Capitalises `text` and ends it with a full stop.
 pub fn sentence(text: &str) -> String {
     let mut letters = text.trim().chars();
     let first = letters

@@ -1,18 +1,18 @@
-//! Tables in texts: a line for each row, such as `| May | 10 EUR |`. Readers of the text count the columns in any font, and pages show
-//! them below each other.
+//! Plain-text tables with one line per row, such as `| May | 10 EUR |`. The bars keep the columns distinguishable in
+//! any font, and the web UI aligns them.
 
-/// Writes a row.
+/// Formats cells as a table row.
 pub fn row(cells: &[String]) -> String {
     format!("| {} |", cells.join(" | "))
 }
 
-/// Returns the cells of a row; `None` for another line.
+/// Parses a table row into cells, or returns `None` if the line is not a row.
 pub fn cells(line: &str) -> Option<Vec<&str>> {
     let inner = line.trim_end().strip_prefix("| ")?.strip_suffix(" |")?;
     Some(inner.split(" | ").collect())
 }
 
-/// Returns the cells of a row with the bars before them, so that nothing of the line is lost.
+/// Splits a row into cells that keep their leading bars, so that no character of the line is lost.
 pub fn with_bars(line: &str) -> Vec<&str> {
     let bars = line.match_indices(" | ").map(|(at, _)| at + 1);
     let starts: Vec<usize> = std::iter::once(0).chain(bars).collect();

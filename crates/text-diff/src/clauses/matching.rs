@@ -11,28 +11,29 @@ use similar::{Algorithm, DiffOp, DiffTag, capture_diff_slices};
 use super::Clause;
 use crate::diff::common_ends;
 
-/// Most clauses between two anchors whose shortest difference is searched. The time for it grows with their square.
+/// Maximum number of clauses between two anchors for which a minimal diff is computed. The cost is quadratic in this
+/// number.
 const MAX_SEARCHED: usize = 200;
 
-/// Most pairs of clauses at one place that are compared word by word.
+/// Maximum number of clause pairs in one changed region that are compared word by word.
 const MAX_PAIRS: usize = 400;
 
-/// The clauses of a changed text, by their place in the earlier one.
+/// The clauses of a changed document, indexed by their position in the base document.
 #[derive(Debug, Default)]
 pub(crate) struct Aligned<'a> {
-    /// The present version of each earlier clause; `None` if it was removed or moved.
+    /// The current version of each base clause, or `None` if it was removed or moved.
     kept: Vec<Option<Clause<'a>>>,
-    /// The present version of each earlier clause that stands elsewhere.
+    /// The current version of each base clause that was moved to another position.
     moved: Vec<Option<Clause<'a>>>,
-    /// Further clauses before each earlier one, and after the last.
+    /// The clauses inserted before each base clause. The final entry holds those added at the end.
     added: Vec<Vec<Added<'a>>>,
 }
 
-/// A clause where the earlier text has none.
+/// A clause at a position where the base document has none.
 #[derive(Debug)]
 pub(crate) struct Added<'a> {
     pub(crate) clause: Clause<'a>,
-    /// Earlier place of one that was only moved.
+    /// The clause's position in the base document, if it was moved here rather than newly written.
     pub(crate) source: Option<usize>,
 }
 
@@ -52,7 +53,8 @@ impl<'a> Aligned<'a> {
         for Run { old, new, are_equal } in runs(&old, &new) {
             let base = base.get(old.clone()).unwrap_or_default();
             let changed = changed.get(new).unwrap_or_default();
-            // A clause that was moved here or away replaces none of its new neighbours.
+            // A clause that was moved into or out of this region must not be paired with a neighbour as its
+            // replacement.
             let has_moved = base
                 .iter()
                 .any(|clause| is_elsewhere(clause.text, &old_counts, &new_counts))
@@ -72,22 +74,22 @@ impl<'a> Aligned<'a> {
         aligned
     }
 
-    /// Returns the present version of an earlier clause at its place; `None` if it was removed or moved.
+    /// Returns the current version of the base clause at index `at`, or `None` if it was removed or moved.
     pub(crate) fn kept(&self, at: usize) -> Option<&Clause<'a>> {
         self.kept.get(at)?.as_ref()
     }
 
-    /// Returns the present version of an earlier clause that stands elsewhere.
+    /// Returns the current version of the base clause at index `at` if it was moved to another position.
     pub(crate) fn moved(&self, at: usize) -> Option<&Clause<'a>> {
         self.moved.get(at)?.as_ref()
     }
 
-    /// Returns the further clauses before an earlier one.
+    /// Returns the clauses inserted before the base clause at index `at`.
     pub(crate) fn added(&self, at: usize) -> &[Added<'a>] {
         self.added.get(at).map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// Returns the end of the earlier clauses from `at` on that were replaced by others, if they were.
+    /// If a range of base clauses starting at `at` was replaced by new clauses, returns the end of that range.
     pub(crate) fn replaced(&self, at: usize) -> Option<usize> {
         let is_removed = |at: usize| at < self.kept.len() && self.kept(at).is_none() && self.moved(at).is_none();
         let has_new = self.added(at).iter().any(|added| added.source.is_none());
@@ -98,7 +100,7 @@ impl<'a> Aligned<'a> {
         Some(at + 1 + rest.count())
     }
 
-    /// Places clauses that stand for the earlier ones in `range`.
+    /// Aligns the `new` clauses with the base clauses in `range` that they replace.
     fn place(&mut self, range: Range<usize>, old: &[Clause<'_>], new: &[Clause<'a>]) {
         let is_short = old.len() * new.len() <= MAX_PAIRS;
         let compared = if is_short { old } else { &[] };
@@ -131,7 +133,8 @@ impl<'a> Aligned<'a> {
         }
     }
 
-    /// Takes one clause in the place of one other as its version, however its words are.
+    /// Where exactly one clause replaces exactly one base clause, treats it as an edit of that clause, however
+    /// different the wording is.
     fn pair_single(&mut self) {
         for at in 0..self.kept.len() {
             if self.replaced(at) != Some(at + 1) || self.added(at).len() != 1 {
@@ -144,7 +147,7 @@ impl<'a> Aligned<'a> {
         }
     }
 
-    /// Finds the removed clauses that stand elsewhere: word for word, or with half of their words.
+    /// Detects removed clauses that reappear elsewhere, either verbatim or with at least half of their words.
     fn find_moved(&mut self, base: &[Clause<'_>]) {
         let places = base.iter().enumerate().zip(&self.kept);
         let mut removed: Vec<(usize, &str)> = places
@@ -182,7 +185,7 @@ impl<'a> Aligned<'a> {
     }
 }
 
-/// Returns how often a text has each clause.
+/// Counts the occurrences of each distinct clause.
 fn counts<'a>(clauses: &[&'a str]) -> HashMap<&'a str, usize> {
     let mut counts = HashMap::with_capacity(clauses.len());
     for text in clauses {
@@ -191,7 +194,8 @@ fn counts<'a>(clauses: &[&'a str]) -> HashMap<&'a str, usize> {
     counts
 }
 
-/// Returns whether clauses are versions of as many others: each has half of the words of the other one, or its number.
+/// Returns whether `new` is a one-to-one edit of `old`, meaning that each pair of clauses shares its number or at least
+/// half of its words.
 fn are_versions(old: &[Clause<'_>], new: &[Clause<'_>]) -> bool {
     let is_version = |(old, new): (&Clause<'_>, &Clause<'_>)| {
         let has_number = old.own_number().is_some() && old.own_number() == new.own_number();
@@ -200,7 +204,7 @@ fn are_versions(old: &[Clause<'_>], new: &[Clause<'_>]) -> bool {
     old.len() == new.len() && old.iter().zip(new).all(is_version)
 }
 
-/// Neighbouring clauses of an earlier text, and those that stand in their place.
+/// A range of consecutive base clauses and the corresponding range in the changed document.
 #[derive(Debug, PartialEq, Eq)]
 struct Run {
     old: Range<usize>,
@@ -208,8 +212,8 @@ struct Run {
     are_equal: bool,
 }
 
-/// Compares two lists of clauses in nearly linear time: between the clauses that both have once, only short parts are searched
-/// for equal clauses.
+/// Diffs two lists of clauses in near-linear time. Clauses that occur exactly once in both lists serve as anchors, and
+/// only short stretches between anchors get a full diff.
 fn runs(old: &[&str], new: &[&str]) -> Vec<Run> {
     let mut runs = Vec::new();
     let mut start = (0, 0);
@@ -231,7 +235,7 @@ fn runs(old: &[&str], new: &[&str]) -> Vec<Run> {
     runs
 }
 
-/// Returns the runs of the shortest difference.
+/// Returns the runs of a minimal (Myers) diff.
 fn searched_runs(old: &[&str], new: &[&str]) -> Vec<Run> {
     let run = |operation: DiffOp| {
         let (tag, old, new) = operation.as_tag_tuple();
@@ -245,7 +249,7 @@ fn searched_runs(old: &[&str], new: &[&str]) -> Vec<Run> {
     operations.into_iter().map(run).collect()
 }
 
-/// Returns the equal clauses at the beginning and the end, and all others as one run.
+/// Returns a coarse diff: the common prefix, one run for everything in between, and the common suffix.
 fn trimmed_runs(old: &[&str], new: &[&str]) -> Vec<Run> {
     let (begin, end) = common_ends(old, new);
     let [old_end, new_end] = [old, new].map(|clauses| clauses.len() - end);
@@ -258,14 +262,16 @@ fn trimmed_runs(old: &[&str], new: &[&str]) -> Vec<Run> {
     .into()
 }
 
-/// Returns the places of clauses that each text has exactly once: the longest list of them that is in order in both texts.
+/// Returns the old and new positions of the anchor clauses. The anchors are the longest sequence of clauses that occur
+/// exactly once in each document and in the same order in both.
 fn anchors(old: &[&str], new: &[&str]) -> Vec<(usize, usize)> {
     let [old_places, new_places] = [old, new].map(unique_places);
     let common = old.iter().filter_map(|text| {
         let old_place = old_places.get(text).copied().flatten()?;
         Some((old_place, new_places.get(text).copied().flatten()?))
     });
-    // Each entry ends the longest list so far that ends with its clause. `ends` has the best end for each length.
+    // Find the longest increasing subsequence. Each entry represents the longest sequence that ends with its clause,
+    // and `ends` holds the best final entry for each length.
     let mut entries: Vec<((usize, usize), Option<usize>)> = Vec::new();
     let mut ends: Vec<(usize, usize)> = Vec::new();
     for (old_place, new_place) in common {
@@ -288,7 +294,7 @@ fn anchors(old: &[&str], new: &[&str]) -> Vec<(usize, usize)> {
     anchors
 }
 
-/// Returns the place of each clause; `None` for one that the text has several times.
+/// Maps each clause to its position, or to `None` if it occurs more than once.
 fn unique_places<'a>(clauses: &[&'a str]) -> HashMap<&'a str, Option<usize>> {
     let mut places = HashMap::with_capacity(clauses.len());
     for (place, text) in clauses.iter().enumerate() {
@@ -306,8 +312,9 @@ fn sorted_words(text: &str) -> Vec<&str> {
     words
 }
 
-/// Returns whether two clauses have at least half of their words in common, so that one is a change of the other. The words are
-/// sorted: to find their longest common order would take the square of the time.
+/// Returns whether two clauses share at least half of their words, in which case one is treated as an edit of the
+/// other. Takes sorted word lists and ignores word order, because a longest common subsequence would take quadratic
+/// time.
 fn are_alike(one: &[&str], other: &[&str]) -> bool {
     let is_enough = |common: usize| 4 * common >= one.len() + other.len();
     if !is_enough(one.len().min(other.len())) {
@@ -326,7 +333,7 @@ fn are_alike(one: &[&str], other: &[&str]) -> bool {
 mod tests {
     use super::*;
 
-    /// Returns how many clauses are equal at their places in `runs`.
+    /// Returns the number of clauses that [`runs`] reports as unchanged.
     fn equal_clauses(old: &[&str], new: &[&str]) -> usize {
         let mut next = (0, 0);
         let mut equal = 0;

@@ -2,7 +2,7 @@ use serde_json::json;
 
 use super::*;
 
-/// Merges, and returns the conflicts too. Each is decided as `theirs`.
+/// Merges three versions, resolving every conflict in favour of `theirs`. Returns the result and the conflicts.
 fn combined(base: &Value, mine: &Value, theirs: &Value) -> (Value, Vec<Conflict>) {
     let mut conflicts = Vec::new();
     let mut decide = |conflict: &Conflict| {
@@ -119,11 +119,12 @@ fn a_clause_that_was_moved_keeps_the_words_of_the_other_change() {
     assert_eq!(combined(&base, &mine, &theirs), (expected.clone(), vec![]));
     assert_eq!(combined(&base, &theirs, &mine), (expected, vec![]));
     let elsewhere = text(&["Ada pays ten euros.", "Purpose.", "Data.", "Supervision."]);
-    // The place of one counts.
+    // If both sides move a clause, the position in `mine` wins.
     assert_eq!(combined(&base, &mine, &elsewhere), (mine, vec![]));
 }
 
-/// A changed text. Clauses are words about a number, so that it shows which earlier clause each one stands for.
+/// Returns a randomly edited copy of `base`. Each clause contains a number, which shows the base clause that it derives
+/// from.
 fn at_random(base: &[String], author: &str, random: &mut impl FnMut(usize) -> usize) -> Vec<String> {
     let mut changed = Vec::new();
     for (at, clause) in base.iter().enumerate() {
@@ -139,7 +140,8 @@ fn at_random(base: &[String], author: &str, random: &mut impl FnMut(usize) -> us
             _ => changed.push(clause.clone()),
         }
     }
-    // Nobody could know where a clause belongs that was both rewritten and moved.
+    // Do not move clauses after a rewrite, because a clause that was both rewritten and moved cannot be traced to its
+    // origin.
     let is_rewritten = changed.iter().any(|clause| clause.contains("-a "));
     if changed.len() > 2 && !is_rewritten && random(2) == 0 {
         let moved = changed.remove(random(changed.len()));
@@ -247,7 +249,7 @@ fn long_unrelated_texts_are_merged_in_bounded_time() {
     );
 }
 
-/// Clauses of many words in an order that depends on `seed`.
+/// Generates `count` clauses of `words` words each, with a word order that depends on `seed`.
 fn long_clauses(count: usize, words: usize, seed: usize) -> Value {
     let clause = |number: usize| {
         let words = (0..words).map(|at| format!("word{}", (at + number * words) * seed % 5003));

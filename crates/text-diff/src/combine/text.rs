@@ -1,4 +1,4 @@
-//! Three-way merge of texts, clause by clause.
+//! Three-way merge of plain text, clause by clause.
 
 use std::ops::Range;
 
@@ -8,17 +8,17 @@ use crate::{
     clauses::{Added, Aligned},
 };
 
-/// A text before two changes, and both changes.
+/// The clauses of the base version, and both changed versions aligned to them.
 struct Versions<'a> {
     base: Vec<Clause<'a>>,
     mine: Aligned<'a>,
     theirs: Aligned<'a>,
-    /// The clauses that both changes have rewritten, in their order.
+    /// Ranges of base clauses that both sides have rewritten, in document order.
     rewritten: Vec<Range<usize>>,
 }
 
 impl Merge<'_> {
-    /// Merges three versions of a text.
+    /// Merges the base, mine and theirs versions of a string.
     pub(super) fn text(&mut self, texts: [&str; 3]) -> String {
         let [base, mine, theirs] = texts.map(clauses);
         let versions = Versions::new(base, &mine, &theirs);
@@ -46,7 +46,7 @@ impl Merge<'_> {
             }
             merged += &self.added(number, &versions, at);
             let Some(before) = clauses.first() else { break };
-            // A paragraph without a number belongs to the clause before it.
+            // An unnumbered paragraph belongs to the preceding clause.
             number = own_number.unwrap_or(number);
             let has_moved = versions.mine.moved(at).is_some() || versions.theirs.moved(at).is_some();
             if !has_moved {
@@ -58,7 +58,8 @@ impl Merge<'_> {
         merged.trim_end().to_owned() + end
     }
 
-    /// Merges the versions of a clause. Its number is merged by itself, since it changes with the clauses before it.
+    /// Merges the versions of a clause. The clause number is merged separately from the text, because it shifts when
+    /// preceding clauses are added or removed.
     fn changed(
         &mut self,
         number: &str,
@@ -75,7 +76,7 @@ impl Merge<'_> {
         [mark, &text, self.gap_after(versions.into_iter().flatten())].concat()
     }
 
-    /// Merges the clauses that were put before an earlier one.
+    /// Merges the clauses that either side inserted before the base clause at index `at`.
     fn added(&mut self, number: &str, versions: &Versions<'_>, at: usize) -> String {
         let [mine, theirs] = [&versions.mine, &versions.theirs].map(|change| change.added(at));
         if mine.is_empty() || theirs.is_empty() {
@@ -94,14 +95,15 @@ impl Merge<'_> {
         new.map(|text| text + gap).unwrap_or_default() + &self.moved_to(versions, at..at + 1)
     }
 
-    /// Merges clauses that one change has replaced by others, and that the other one has changed too. They are decided together:
-    /// nobody knows which of the new ones stands for which.
+    /// Merges a range of clauses that one side replaced and the other side also changed. The range is resolved as a
+    /// whole, because the new clauses cannot be matched to individual base clauses.
     fn rewritten(&mut self, number: &str, versions: &Versions<'_>, places: Range<usize>) -> String {
         let before = versions.base.get(places.clone()).unwrap_or_default();
         let [mine, theirs] = [&versions.mine, &versions.theirs].map(|change| {
             let clauses = places.clone().flat_map(|at| {
                 let new = change.added(at).iter().filter(|added| added.source.is_none());
-                // A clause that was moved away comes back: nobody could decide on it in two places.
+                // Include clauses that were moved out of the range, because a conflict cannot be resolved in two
+                // places.
                 let present = change.kept(at).or_else(|| change.moved(at));
                 new.map(|added| &added.clause).chain(present)
             });
@@ -118,7 +120,7 @@ impl Merge<'_> {
         text.map(|text| text + gap).unwrap_or_default() + &self.moved_to(versions, places)
     }
 
-    /// Returns the clauses that were moved to places.
+    /// Renders the clauses that either side moved to the given positions.
     fn moved_to(&mut self, versions: &Versions<'_>, places: Range<usize>) -> String {
         let mut merged = String::new();
         for (change, is_mine) in [(&versions.mine, true), (&versions.theirs, false)] {
@@ -130,7 +132,8 @@ impl Merge<'_> {
         merged
     }
 
-    /// Returns a clause where one change has put it. If it was only moved there, its words are merged with those of the other change.
+    /// Renders a clause at the position where one side inserted it. If the clause was moved there, its text is merged
+    /// with the other side's edits.
     fn placed(&mut self, versions: &Versions<'_>, added: &Added<'_>, is_mine: bool) -> String {
         let clause = &added.clause;
         let gap = self.gap_after([clause].into_iter());
@@ -142,7 +145,7 @@ impl Merge<'_> {
         }
         let other = if is_mine { &versions.theirs } else { &versions.mine };
         if !is_mine && other.moved(source).is_some() {
-            // Both have moved it, and one place counts.
+            // Both sides moved this clause, and the position in `mine` wins.
             return String::new();
         }
         let Some(before) = versions.base.get(source) else {
@@ -156,7 +159,8 @@ impl Merge<'_> {
         text.map(|text| [clause.mark, &text, gap].concat()).unwrap_or_default()
     }
 
-    /// Returns the widest gap after versions of a clause: that after the last clause of a text is smaller.
+    /// Returns the widest trailing whitespace among the versions of a clause. The versions can differ because a
+    /// document's last clause is followed by fewer line breaks.
     fn gap_after<'a>(&self, clauses: impl Iterator<Item = &'a Clause<'a>>) -> &'a str {
         let widest = clauses
             .map(|clause| clause.gap)
@@ -182,13 +186,14 @@ impl<'a> Versions<'a> {
         versions
     }
 
-    /// Returns the clauses with this one that both changes have rewritten; `None` if it is none of them.
+    /// Returns the range rewritten by both sides that contains the base clause at index `at`, if any.
     fn rewritten_at(&self, at: usize) -> Option<&Range<usize>> {
         let next = self.rewritten.partition_point(|places| places.end <= at);
         self.rewritten.get(next).filter(|places| places.contains(&at))
     }
 
-    /// Returns the end of the clauses from `at` on that one change has replaced by others, if the other change touches them too.
+    /// If one side replaced a range of clauses starting at `at` and the other side also changed that range, returns the
+    /// end of the range.
     fn rewritten_by_both(&self, at: usize) -> Option<usize> {
         let changes = [&self.mine, &self.theirs];
         let furthest = |places: Range<usize>| {
@@ -214,7 +219,8 @@ impl<'a> Versions<'a> {
     }
 }
 
-/// Joins clauses without the blanks at their end; `None` if there are none. `gap` follows those that ended their text.
+/// Joins clauses and trims trailing whitespace. Returns `None` if there are no clauses. `gap` is inserted after any
+/// clause that was the last in its document.
 fn joined<'a>(clauses: impl Iterator<Item = &'a Clause<'a>>, gap: &str) -> Option<String> {
     let text: String = clauses
         .map(|clause| {
