@@ -1,4 +1,4 @@
-//! Fuzz targets for the evidence of clean rooms.
+//! Fuzz targets for clean room attestation evidence.
 
 use std::{cell::RefCell, fs, path::Path, sync::LazyLock};
 
@@ -12,10 +12,11 @@ pub mod quote;
 pub mod report;
 pub mod uvm;
 
-/// Maximum length of a rejection in bytes: two quoted values of 200 characters, and the text around them.
+/// Maximum length of a rejection message, in bytes. This allows for two quoted values of 200 characters each, plus the
+/// surrounding text.
 const MAX_REJECTION_BYTES: usize = 4000;
 
-/// Genuine evidence of a container and of a virtual machine, and a bare report.
+/// Genuine evidence from a confidential container and a confidential VM, plus a report without UVM endorsements.
 static GENUINE: LazyLock<[Document; 3]> = LazyLock::new(|| {
     let json = |name: &str| Document::from_json(&file(name)).expect("genuine evidence");
     let chain = String::from_utf8(file("genoa/chain.pem")).expect("PEM");
@@ -33,7 +34,7 @@ static GENUINE: LazyLock<[Document; 3]> = LazyLock::new(|| {
 });
 
 thread_local! {
-    /// Verifies each chain once.
+    /// A shared verifier, whose cache ensures that each certificate chain is verified only once.
     static VERIFIER: RefCell<Verifier> = RefCell::new(Verifier::new(8));
 }
 
@@ -65,7 +66,7 @@ fn bare() -> &'static Caci {
     }
 }
 
-/// Returns the claims of evidence that verifies.
+/// Verifies evidence and returns its claims, or `None` if it is rejected.
 fn verify(document: &Document) -> Option<Claims> {
     let mut trail = Trail::new();
     let verified = VERIFIER.with_borrow_mut(|verifier| verifier.verify(document, &mut trail));
@@ -89,12 +90,12 @@ fn also_verifies_signature(data: &[u8]) -> bool {
     crc32fast::hash(data).is_multiple_of(16)
 }
 
-/// Checks that the length of a rejection does not depend on the input.
+/// Checks that a rejection message's length is bounded, regardless of the input.
 fn check(rejection: &Rejection) {
     assert!(rejection.to_string().len() <= MAX_REJECTION_BYTES, "{rejection}");
 }
 
-/// Removes the claim of the signature component that has two valid forms.
+/// Removes the `signature-s` claim, because that ECDSA signature component has two valid forms.
 fn without_signature(mut claims: Claims) -> Claims {
     claims.remove("signature-s");
     claims

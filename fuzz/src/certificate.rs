@@ -17,10 +17,10 @@ use node::server::tls::ClientCertificate;
 
 use crate::member::{self, ID, VALIDITY, key};
 
-/// Parses the input as a certificate, a PEM bundle, a key, a signing request, and a stored member certificate.
+/// Parses the input as a certificate, a PEM bundle, a key, a signing request and a stored member certificate.
 ///
 /// # Panics
-/// If an accepted value does not round-trip.
+/// Panics if an accepted value does not round-trip.
 pub fn run(data: &[u8]) {
     let client = ClientCertificate::from_der(data).map(|client| client.id);
     let certificate = Certificate::from_der(data);
@@ -42,7 +42,7 @@ pub fn run(data: &[u8]) {
 fn check(certificate: &Certificate) {
     assert_eq!(Certificate::from_pem(&certificate.to_pem()).as_ref(), Ok(certificate));
     assert_eq!(certificate.id().len(), 64);
-    // The formatted subject includes attribute names.
+    // The formatted subject can be longer than the DER, because it spells out attribute names.
     assert!(certificate.subject().len() <= 64 * certificate.der().len());
     if let Ok(key) = certificate.public_key() {
         assert_eq!(crypto::PublicKey::from_spki_der(key.spki_der()), Ok(key));
@@ -97,7 +97,7 @@ fn request(text: &str) {
     check_end_entity(&made);
 }
 
-/// Checks that an endorsed certificate cannot endorse others.
+/// Checks that an issued certificate is not a CA certificate.
 fn check_end_entity(made: &Certificate) {
     const IS_CA: &[u8] = &[0x30, 0x03, 0x01, 0x01, 0xff];
     const BASIC_CONSTRAINTS: &[u8] = &[0x55, 0x1d, 0x13];
@@ -106,7 +106,8 @@ fn check_end_entity(made: &Certificate) {
     assert!(!behind.windows(5).any(|part| part == IS_CA), "it would be a CA");
 }
 
-/// Checks that requests of a member with any stored certificate are either authenticated or rejected with a response.
+/// Checks that authenticating a member's request fails with an error response, rather than a panic, whatever
+/// certificate is stored for the member.
 fn stored(text: &str) {
     let mut tx = Tx::new(member::state());
     tx.put(tables::MEMBERS_CERTS, ID, text.to_owned());

@@ -1,4 +1,4 @@
-//! Fuzz target for chunk files.
+//! Fuzz target for ledger chunk files.
 
 use std::io::Cursor;
 
@@ -8,10 +8,10 @@ use ledger::{
     verify::{Options, verify_chunks},
 };
 
-/// Reads the input as an open chunk, as a complete chunk, and as a ledger.
+/// Reads the input as an open chunk, as a complete chunk and as a ledger.
 ///
 /// # Panics
-/// If entries overlap or extend beyond the file.
+/// Panics if entries overlap or extend beyond the end of the file.
 pub fn run(data: &[u8]) {
     for name in [ChunkName::open(15), ChunkName::committed(27, 28)] {
         let Ok(reader) = ChunkReader::open(name, Cursor::new(data)) else {

@@ -1,4 +1,4 @@
-//! Fuzz target for signed requests of members.
+//! Fuzz target for members' COSE-signed requests.
 
 use std::{collections::BTreeSet, fs, path::Path, sync::OnceLock};
 
@@ -19,11 +19,10 @@ const TYPES: [MessageType; 5] = [
     MessageType::Ack,
 ];
 
-/// Uses the input as a request, as the protected header of a correctly signed request, and as the unprotected header of
-/// one.
+/// Uses the input as a whole request, and as the protected and the unprotected header of a correctly signed request.
 ///
 /// # Panics
-/// If an invalid request is accepted, or a CBOR parser reads another request.
+/// Panics if an invalid request is accepted, or if a generic CBOR parser reads the request differently.
 pub fn run(data: &[u8]) {
     if let Some(signed) = check(data) {
         assert_eq!(signed.member_id, GENUINE, "only this member signed a request");
@@ -48,7 +47,7 @@ pub fn run(data: &[u8]) {
     }
 }
 
-/// Authenticates a request as each message type, of which at most one may succeed.
+/// Tries to authenticate a request as each message type. At most one type may succeed.
 fn check(message: &[u8]) -> Option<Signed> {
     let _ = Sign1::from_bytes(message).map(|message| (message.x5chain().is_some(), message.algorithm()));
     let body = Bytes::copy_from_slice(message);
@@ -102,7 +101,7 @@ fn check_error(error: &ApiError, bytes: usize) {
     );
 }
 
-/// Compares the request with its header as read by a generic CBOR parser.
+/// Checks that an authenticated request matches its protected header, as decoded by a generic CBOR parser.
 fn check_header(header: &[u8], signed: &Signed) {
     assert!(header.len() <= MAX_HEADER_BYTES);
     let Ok(Value::Map(fields)) = from_reader(header) else {
@@ -128,7 +127,7 @@ fn encode(value: &Value) -> Vec<u8> {
     bytes
 }
 
-/// Creates a message with these headers; the unprotected one is inserted unparsed.
+/// Builds a signed message with the given headers. The unprotected header is inserted as raw bytes.
 fn sign(protected: &[u8], unprotected: &[u8], payload: &[u8]) -> Vec<u8> {
     let bytes = |bytes: &[u8]| Value::Bytes(bytes.to_vec());
     let covered = vec!["Signature1".into(), bytes(protected), bytes(b""), bytes(payload)];

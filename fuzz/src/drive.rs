@@ -6,21 +6,22 @@ use std::{
 
 use crate::mutate::Mutator;
 
-/// Default number of executions, for regular test runs.
+/// Default number of mutated inputs per target in a regular test run.
 const EXECUTIONS: u64 = 1500;
 
-/// Runs a target on the files of `corpus/name/`, and then on mutations of them.
+/// Runs a fuzz target on the files in `corpus/name/`, and then on mutations of those files.
 ///
 /// # Panics
-/// If the target panics, after saving the input; and if there is no corpus.
+/// Panics if there is no corpus, or if the target panics. In that case the failing input is saved first.
 pub fn drive(name: &str, run: fn(&[u8])) {
     drive_some(name, run, EXECUTIONS);
 }
 
-/// Like [`drive`], with another default number of mutations, for slow targets. `FUZZ_EXECUTIONS` overrides it.
+/// Like [`drive`], but with a custom default number of mutations, for slow targets. `FUZZ_EXECUTIONS` overrides the
+/// number.
 ///
 /// # Panics
-/// As [`drive`].
+/// See [`drive`].
 pub fn drive_some(name: &str, run: fn(&[u8]), executions: u64) {
     let corpus = corpus(name);
     for input in &corpus {
@@ -53,7 +54,7 @@ fn execute(name: &str, run: fn(&[u8]), input: &[u8]) {
     };
     let directory = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| here().join("../target"), PathBuf::from);
     let file = directory.join("fuzz").join(format!("{name}-{}", short_digest(input)));
-    // A failure to save the input does not replace the panic.
+    // Ignore errors from saving the input, so that they do not mask the original panic.
     let _ = fs::create_dir_all(directory.join("fuzz")).and_then(|()| fs::write(&file, input));
     eprintln!(
         "{name}: an input of {} bytes fails, saved as {}",

@@ -10,19 +10,20 @@ use ledger::{
     verify::{Options, Validator},
 };
 
-/// Ledger secret of the test service from which the corpus originates.
+/// Ledger secret of the test service that produced the corpus.
 const KEY: &str = "d917951c0773a06148d2ff5bf0c984d075fdceb601255157ac004bb53b351079";
-/// Position of the commit evidence digest: after header, tag, IV and length; type, seqno and claims digest.
+/// Byte range of the commit evidence digest in an entry. It follows the header, tag, IV, length, entry type, seqno and
+/// claims digest.
 const EVIDENCE: std::ops::Range<usize> = 85..117;
-/// Position of the tag, which depends on the commit evidence digest.
+/// Byte range of the authentication tag, whose value depends on the commit evidence digest.
 const TAG: std::ops::Range<usize> = 8..24;
-/// Start of the public domain, including its length.
+/// Offset of the public domain in an entry, including its length prefix.
 const DOMAIN: usize = 36;
 
-/// Decodes the input as an entry.
+/// Decodes the input as a ledger entry.
 ///
 /// # Panics
-/// If an accepted entry is not canonically encoded, or a modified one is decrypted.
+/// Panics if an accepted entry is not canonically encoded, or if a modified entry decrypts successfully.
 pub fn run(data: &[u8]) {
     if let Ok((entry, rest)) = split_first(data) {
         assert_eq!([entry, rest].concat(), data);
@@ -31,7 +32,7 @@ pub fn run(data: &[u8]) {
     assert_eq!(entry.bytes(), data);
     assert!(entry.public.maps().all(|(name, _)| kv::is_public(name)));
     record(&entry, &Filter::default()).expect("nothing is opened");
-    // As the first transaction of a ledger, it has no certificate to verify a signature with.
+    // The entry is validated as a ledger's first transaction, so there is no certificate to verify a signature against.
     let _ = Validator::new(Options::default()).add(&entry);
     if entry.entry_type != EntryType::WriteSetWithCommitEvidenceAndClaims {
         return;

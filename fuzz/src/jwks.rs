@@ -1,4 +1,4 @@
-//! Fuzz target for JSON Web Key Sets of token issuers.
+//! Fuzz target for token issuers' JSON Web Key Sets.
 
 use crypto::PeerPublicKey;
 use governance::jwt::{self, KeyRecord, MAX_KEY_ID_BYTES, MAX_KEYS, key_records, may_constrain, remove_keys};
@@ -11,10 +11,10 @@ const ISSUER: &str = "https://idp.example.com/x";
 const OTHER: &str = "https://other.example.com";
 const KEYS: &str = tables::JWT_PUBLIC_SIGNING_KEYS_METADATA;
 
-/// Uses the input as the key set of an issuer, in addition to that of another issuer with the same key id.
+/// Sets the input as one issuer's key set, while another issuer has a key with the same key ID.
 ///
 /// # Panics
-/// If an invalid set is accepted, or keys of the other issuer change.
+/// Panics if an invalid key set is accepted, or if the other issuer's keys change.
 pub fn run(data: &[u8]) {
     let Ok(jwks) = from_unique_json(data) else { return };
     let mut tx = Tx::new(State::default());

@@ -16,11 +16,11 @@ use serde_json::json;
 const NOW: i64 = 1_700_000_000;
 const CONSTRAINT: &str = "https://login.microsoftonline.com/{tenantid}/v2.0";
 
-/// Uses the input as a token, and its first two lines as header and payload of a correctly signed token, with and
-/// without an issuer constraint.
+/// Uses the input as a token. Also uses its first two lines as the header and payload of a correctly signed token, with
+/// and without an issuer constraint.
 ///
 /// # Panics
-/// If an invalid token is accepted.
+/// Panics if an invalid token is accepted.
 pub fn run(data: &[u8]) {
     if let Ok(text) = std::str::from_utf8(data) {
         assert!(check(text, None).is_none(), "the input is not signed");

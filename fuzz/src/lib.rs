@@ -1,11 +1,11 @@
-//! Fuzzing of all untrusted input: no panics, and limits hold.
+//! Fuzzes all untrusted input, to check that nothing panics and that limits are enforced.
 //!
 //! A *target* is a module with `pub fn run(data: &[u8])`, which passes bytes to the code under test and asserts its
-//! invariants. [`drive()`] runs a target on the files of `corpus/NAME/` and on mutations of them; any other fuzzer can
-//! run it, too. To add a target: a module, files in its corpus, a line in `tests/targets.rs`.
+//! invariants. [`drive()`] runs a target on the files in `corpus/NAME/` and on mutations of them, and any other fuzzer
+//! can run a target too. To add a target, create its module, add files to its corpus and list it in `tests/targets.rs`.
 //!
-//! `FUZZ_EXECUTIONS` sets the number of inputs for each target (1500), `FUZZ_SEED` the random seed. A failing input is
-//! written to `target/fuzz/` and belongs in the corpus after the fault is fixed.
+//! `FUZZ_EXECUTIONS` sets the number of inputs per target (1500 by default), and `FUZZ_SEED` sets the random seed. A
+//! failing input is written to `target/fuzz/`. Add it to the corpus once the bug is fixed.
 
 pub mod attestation;
 pub mod certificate;

@@ -1,5 +1,5 @@
-//! State with two Active members: one with a known key, and one of another service who signed the messages in the
-//! corpus.
+//! A fixture state with two Active members. One has a known key, and the other comes from a different service and
+//! signed the messages in the corpus.
 
 use std::{sync::OnceLock, time::Duration};
 
@@ -13,28 +13,28 @@ use ledger::{secrets::Secret, tables};
 use sandbox::{Budget, Call, Engine, ScriptError, ScriptOutcome, Tables};
 use serde_json::{Value, json};
 
-/// Id of the member with a known key; not the digest of a certificate.
+/// ID of the member whose key is known. The ID is arbitrary rather than a certificate hash.
 pub(crate) const ID: &str = "f022f022f022f022f022f022f022f022f022f022f022f022f022f022f022f022";
-/// Id of the member who signed the genuine messages.
+/// ID of the member that signed the genuine messages in the corpus.
 pub(crate) const GENUINE: &str = "46d2a7518877166654dfa07d9c4c5aaa0ba82a3f62648216f45fdd7de0e79b38";
-/// Certificate of that member.
+/// Certificate of the member that signed the genuine messages in the corpus.
 const CERTIFICATE: &str = include_str!("../../tests/data/ccf-ledgers/cose_flipflop_service/keys/member0_cert.pem");
-/// The last signed root, which the genuine acknowledgement confirms.
+/// The last signed Merkle root, which the genuine acknowledgement in the corpus confirms.
 pub(crate) const ROOT: &str = "560e72c2db78020d6322854e59dbc69ed34f718e93ba377031d32e0247c3f65e";
-/// An open proposal.
+/// ID of an open proposal in the fixture state.
 pub(crate) const OPEN: &str = "abababababababababababababababababababababababababababababababab";
 pub(crate) const VALIDITY: Validity = Validity {
     from: 1_700_000_000,
     days: 1000,
 };
 
-/// The key of [`ID`], on P-256.
+/// Returns the P-256 signing key of the member [`ID`].
 pub(crate) fn key() -> &'static SigningKey {
     static KEY: OnceLock<SigningKey> = OnceLock::new();
     KEY.get_or_init(|| SigningKey::generate(Curve::P256).expect("a key"))
 }
 
-/// Returns the state.
+/// Returns a copy of the fixture state.
 pub(crate) fn state() -> State {
     static STATE: OnceLock<State> = OnceLock::new();
     STATE.get_or_init(found).clone()
@@ -66,7 +66,7 @@ fn found() -> State {
     state
 }
 
-/// A constitution for which every proposal is valid and stays open.
+/// A mock script engine for which every proposal is valid and stays open.
 pub(crate) struct NoScripts;
 
 impl Engine for NoScripts {
@@ -94,7 +94,7 @@ impl Issuer for NoScripts {
     }
 }
 
-/// Calls `run` with an engine and the node's context for deciders.
+/// Calls `run` with the script engine and mock service context that governance handlers need.
 pub(crate) fn deciding<T>(engine: &dyn Engine, run: impl FnOnce(&mut Scripts<'_>, &ServiceContext<'_>) -> T) -> T {
     let secret = |byte| AesKey::from_bytes([byte; 32]).expect("a key");
     let context = ServiceContext {

@@ -1,11 +1,12 @@
-//! Reproducible small mutations of inputs.
+//! Generates small, reproducible mutations of fuzz inputs.
 
-/// Maximum length of an input, above all limits that targets check.
+/// Maximum length of a generated input, in bytes. It exceeds every limit that the targets check.
 pub const MAX_INPUT: usize = 128 << 10;
-/// Maximum number of changes to an input.
+/// Maximum number of mutations applied to one input.
 const MAX_CHANGES: u64 = 6;
 
-/// Typical edge cases for parsers: numbers at their limits, brackets, incomplete characters, encoded lengths.
+/// Byte strings that are typical edge cases for parsers: extreme numbers, brackets, incomplete characters and encoded
+/// lengths.
 const PIECES: [&[u8]; 32] = [
     b"0",
     b"-1",
@@ -47,7 +48,7 @@ pub struct Mutator {
 }
 
 impl Mutator {
-    /// Creates the generator for a seed.
+    /// Creates a mutator with the given random seed.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self {
@@ -55,11 +56,11 @@ impl Mutator {
         }
     }
 
-    /// Returns a mutation of a corpus file. Half of them change bytes in place only, which keeps the structure intact
-    /// and reaches the code after the first checks. The corpus must not be empty.
+    /// Returns a mutation of a random corpus file. Half of the mutations only change bytes in place, which preserves
+    /// the input's structure and so reaches the code behind the initial checks.
     ///
     /// # Panics
-    /// If the corpus is empty.
+    /// Panics if the corpus is empty.
     pub fn input(&mut self, corpus: &[Vec<u8>]) -> Vec<u8> {
         let mut input = corpus[self.below(corpus.len())].clone();
         let is_laid_out_anew = self.next().is_multiple_of(2);
@@ -142,14 +143,14 @@ impl Mutator {
         input.splice(at..at, pieces);
     }
 
-    /// Returns a random range, mostly a short one.
+    /// Returns a random range within `0..length`, biased towards short ranges.
     fn range(&mut self, length: usize) -> (usize, usize) {
         let from = self.below(length + 1);
         let most = if self.next().is_multiple_of(4) { length } else { 16 };
         (from, (from + self.below(most + 1)).min(length))
     }
 
-    /// Returns a number less than `limit`; 0 if `limit` is 0.
+    /// Returns a random number less than `limit`, or 0 if `limit` is 0.
     fn below(&mut self, limit: usize) -> usize {
         self.random.usize(..limit.max(1))
     }

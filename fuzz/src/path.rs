@@ -16,10 +16,10 @@ const VERBS: [Option<RouteMethod>; 6] = [
     Some(RouteMethod::Delete),
 ];
 
-/// Looks up the input as a path, with every verb.
+/// Looks up the input as a request path with every HTTP method.
 ///
 /// # Panics
-/// If a path does not match its route, or verbs disagree about the resource.
+/// Panics if a path does not match the route it resolves to, or if different methods resolve to different resources.
 pub fn run(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     let (actor, path) = Actor::of(&text);
@@ -28,7 +28,7 @@ pub fn run(data: &[u8]) {
     for verb in VERBS {
         match table().find(actor, verb, path) {
             RouteMatch::Route(route, params) => {
-                // What answers GET answers HEAD, too.
+                // Every GET route also handles HEAD.
                 let is_head = verb == Some(RouteMethod::Head) && route.verb == RouteMethod::Get;
                 assert!(Some(route.verb) == verb || is_head, "{verb:?} {}", route.path);
                 assert_eq!(filled(route.path, &params), path);
@@ -45,7 +45,7 @@ pub fn run(data: &[u8]) {
     assert_eq!(resources.len(), 1, "all verbs lead to the same resource, or none");
 }
 
-/// Fills the parameters into the path of a route, in order.
+/// Substitutes the parameters, in order, into a route's path template.
 fn filled(route: &str, params: &[(&'static str, String)]) -> String {
     let mut params = params.iter();
     let segments: Vec<String> = route.split('/').map(|segment| fill(segment, &mut params)).collect();

@@ -1,11 +1,11 @@
-//! Fuzz target for the responses of a script host.
+//! Fuzz target for the output of a script host.
 
 use sandbox::{Call, CertificateRequest, Context, RuntimeLimits, Tables, run_recorded};
 
-/// The first byte selects the permissions of the script, the rest is the host's response.
+/// Uses the first input byte to select the script's permissions, and the rest as the script host's output.
 ///
 /// # Panics
-/// If an accepted response writes to a forbidden table, or the host can read one.
+/// Panics if an accepted result writes to a forbidden table, or if the host can read a forbidden table.
 pub fn run(data: &[u8]) {
     let (context, said) = match data.split_first() {
         Some((b'A', said)) => (Context::Apply, said),
@@ -31,7 +31,7 @@ pub fn run(data: &[u8]) {
     }
 }
 
-/// Tables that check that only readable ones are requested.
+/// Mock tables that assert that the script host requests only readable tables.
 struct Shown;
 
 impl Shown {

@@ -14,10 +14,10 @@ use serde_json::Value;
 
 use crate::member::{self, GENUINE, ID, NoScripts, OPEN, ROOT, deciding};
 
-/// Uses the input as each kind of payload, without running scripts.
+/// Uses the input as each kind of governance payload, without running scripts.
 ///
 /// # Panics
-/// If another parser reads an accepted payload differently, or an error is not the caller's fault.
+/// Panics if another JSON parser reads an accepted payload differently, or if an error is not a client error.
 pub fn run(data: &[u8]) {
     if create(&NoScripts, data).is_ok() {
         let read = read(data);
@@ -34,13 +34,13 @@ pub fn run(data: &[u8]) {
     }
 }
 
-/// Validates a proposal with the engine and submits it.
+/// Validates a proposal with `engine` and submits it.
 ///
 /// # Errors
-/// Errors of the governance handlers.
+/// Returns any error from the governance handlers.
 ///
 /// # Panics
-/// If the stored proposal differs from the signed one.
+/// Panics if the stored proposal differs from the signed proposal.
 pub fn create(engine: &dyn Engine, data: &[u8]) -> Result<(), ApiError> {
     let mut tx = Tx::new(member::state());
     let signed = signed(MessageType::Proposal, data);
@@ -119,7 +119,8 @@ fn acknowledgement(data: &[u8]) {
     }
 }
 
-/// Parses with a library that keeps the last of duplicate members, and checks that there are none.
+/// Parses JSON with `serde_json`, which keeps the last of any duplicate keys, and asserts that there were no
+/// duplicates.
 fn read(data: &[u8]) -> Value {
     let read: Value = serde_json::from_slice(data).expect("everybody can read it");
     assert_eq!(members(&read), colons(data), "a member that is named twice was taken");
@@ -134,7 +135,7 @@ fn members(value: &Value) -> usize {
     }
 }
 
-/// Counts the colons outside of strings: one for each member.
+/// Counts the colons outside JSON strings, which equals the number of object keys.
 fn colons(json: &[u8]) -> usize {
     let mut quoted = false;
     let mut escaped = false;

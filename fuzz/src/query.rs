@@ -6,24 +6,24 @@ use kv::TxId;
 
 const NAMES: [&str; 6] = ["from_seqno", "to_seqno", "api-version", "transaction_id", "a", ""];
 
-/// Parses the input as a query, and as a value in one.
+/// Parses the input as a query string, and as a parameter value within a query string.
 ///
 /// # Panics
-/// If a value differs from the input.
+/// Panics if a parsed value differs from the input.
 pub fn run(data: &[u8]) {
     let raw = String::from_utf8_lossy(data);
     let query = Query::parse(&raw);
     for name in NAMES {
         let value = query.get(name);
         assert_eq!(value, Query::parse(&raw).get(name), "parsed twice");
-        // An invalid byte is replaced by a character of three bytes.
+        // Decoding can triple the length, because each invalid byte becomes a three-byte replacement character.
         assert!(value.is_none_or(|value| value.len() <= 3 * data.len() && !value.contains(['&', '='])));
     }
     check_version(&query);
     if let Some(Ok(id)) = query.get("transaction_id").map(str::parse::<TxId>) {
         assert_eq!(id.to_string().parse::<TxId>().expect("it was written by us"), id);
     }
-    // Like the reference, the parser decodes before splitting.
+    // Remove `&` and `=`, because the parser, like Azure CGS, percent-decodes before splitting.
     let text: String = raw.chars().filter(|sign| !matches!(sign, '&' | '=')).collect();
     let written = format!("x=1&name={}&y=2", escaped(&text));
     assert_eq!(Query::parse(&written).get("name"), Some(text.as_str()));

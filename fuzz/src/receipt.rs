@@ -6,13 +6,13 @@ use crypto::Certificate;
 use kv::TxId;
 use ledger::receipt::{Receipt, attached_to_cose, cose_components, verify, verify_cose_receipt};
 
-/// Certificate of the service from which the corpus originates.
+/// Certificate of the service that produced the corpus.
 const SERVICE: &str = include_str!("../../tests/data/ccf-ledgers/cose_flipflop_service/service_cert.pem");
 
 /// Verifies the input as a receipt.
 ///
 /// # Panics
-/// If a receipt verifies that does not have the content of one in the corpus.
+/// Panics if a receipt verifies whose content differs from every receipt in the corpus.
 pub fn run(data: &[u8]) {
     if let Ok(receipt) = serde_json::from_slice::<Receipt>(data)
         && let Ok(verified) = verify(&receipt, service())

@@ -1,4 +1,4 @@
-//! Fuzz target for segments of the Raft log.
+//! Fuzz target for Raft log segments.
 
 use std::{
     collections::BTreeSet,
@@ -11,14 +11,14 @@ use replication::log::{LogEntry, LogError, LogOptions, RecoveryReport, SegmentLo
 
 const DIRECTORY: &str = "/log";
 const KEY: [u8; 32] = [7; 32];
-/// Maximum segment size of the opened logs.
+/// Maximum segment size for the logs under test, in bytes.
 const SEGMENT: u64 = 4096;
 
-/// Uses the input as a segment file, as the frames of one (each preceded by a length of two bytes), and flips a bit in
-/// the file of those frames.
+/// Uses the input as a segment file, and as a sequence of frame bodies that are each preceded by a two-byte length.
+/// Also flips one bit in the segment built from those frames.
 ///
 /// # Panics
-/// If an opened log is malformed or differs when opened again, or a modified frame is accepted.
+/// Panics if an opened log is malformed or differs when reopened, or if a modified frame is accepted.
 pub fn run(data: &[u8]) {
     let _ = open_twice(data);
     let frames = frames(data);
@@ -40,14 +40,14 @@ pub fn run(data: &[u8]) {
     }
 }
 
-/// Returns the log contents before each of the last frames.
+/// Returns the log contents that remain when frames are cut off the end, one at a time.
 fn torn_off(frames: &[Vec<u8>]) -> impl Iterator<Item = Vec<LogEntry>> {
     (1..=frames.len())
         .rev()
         .filter_map(|count| open_twice(&frames[..count].concat()).ok())
 }
 
-/// Opens a log of one segment twice and returns its entries. The first opening truncates an end that a crash has torn.
+/// Opens a single-segment log twice and returns its entries. The first open truncates any torn write left by a crash.
 fn open_twice(file: &[u8]) -> Result<Vec<LogEntry>, LogError> {
     let disk = Arc::new(SimDisk::new());
     write(&disk, file);
@@ -92,8 +92,8 @@ fn write(disk: &SimDisk, file: &[u8]) {
     opened.write_at(0, file).expect("room for a file");
 }
 
-/// Creates the start of a segment and these frames, authenticated as the format requires (`replication::log`). Shares
-/// no code with the implementation under test.
+/// Builds a segment header followed by a frame for each body, authenticated as the `replication::log` format requires.
+/// Shares no code with the implementation under test.
 fn frames(mut bodies: &[u8]) -> Vec<Vec<u8>> {
     let header_key = crypto::hmac_sha256(&KEY, b"cgs raft log header");
     let frame_key = crypto::hmac_sha256(&KEY, b"cgs raft log frame");

@@ -6,7 +6,7 @@ use ledger::{
     snapshot::{Restored, Snapshot, SnapshotName, restore},
 };
 
-/// A snapshot written with this project for the service below; each byte of its ledger secret is 7.
+/// A snapshot written by cgs for the service in `snapshot/service.pem`. Every byte of its ledger secret is 7.
 const OWN: &[u8] = include_bytes!("../corpus/snapshot/own");
 const OWN_NAME: SnapshotName = SnapshotName {
     seqno: 6,
@@ -14,10 +14,11 @@ const OWN_NAME: SnapshotName = SnapshotName {
     committed: true,
 };
 
-/// Reads the input as a snapshot with a receipt and without one, and restores it.
+/// Reads the input as a snapshot with and without a receipt, and tries to restore it.
 ///
 /// # Panics
-/// If a receipt for another snapshot is accepted, or a snapshot is restored that the service did not write.
+/// Panics if a receipt for a different snapshot is accepted, or if a snapshot that the service did not write is
+/// restored.
 pub fn run(data: &[u8]) {
     let name = |committed| SnapshotName {
         seqno: 61,
@@ -47,7 +48,7 @@ fn restore_own(data: &[u8]) -> Result<Restored, ledger::LedgerError> {
     restore(OWN_NAME, data, &LedgerSecrets::from_keys([(1, key)])?, &[], &service)
 }
 
-/// Returns the length of the entry, from its header.
+/// Returns the length of the snapshot's ledger entry, according to its header.
 fn length(data: &[u8]) -> usize {
     let mut size = [0; 8];
     size[..6].copy_from_slice(&data[2..8]);

@@ -1,9 +1,9 @@
-//! Fuzz target for the YAML reader, which parses contracts that other members wrote.
+//! Fuzz target for the YAML reader, which parses contracts written by other members.
 
 use deployment::yaml;
 use serde_json::Value;
 
-/// The reader's documented limits.
+/// The YAML reader's documented limits.
 const MAX_NESTING: usize = 128;
 const MAX_VALUES: usize = 250_000;
 
@@ -28,7 +28,7 @@ fn children(value: &Value) -> impl Iterator<Item = &Value> {
     items.chain(value.as_object().into_iter().flat_map(|members| members.values()))
 }
 
-/// Returns the levels of nested collections.
+/// Returns the nesting depth of arrays and objects in `value`.
 fn height(value: &Value) -> usize {
     usize::from(value.is_array() || value.is_object()) + children(value).map(height).max().unwrap_or(0)
 }

@@ -1,4 +1,5 @@
-//! Proposals validated by the shipped constitution in real script hosts, with fewer executions.
+//! Fuzzes proposal validation by the built-in constitution. It uses real script hosts, and so runs fewer executions
+//! than the other targets.
 
 use std::{process::ExitCode, sync::OnceLock};
 

@@ -1,4 +1,4 @@
-//! Fuzz target for certificate chains of processors.
+//! Fuzz target for AMD certificate chains.
 
 use std::sync::LazyLock;
 
@@ -7,16 +7,17 @@ use crypto::{Certificate, certificates_from_pem};
 
 use super::{check, file};
 
-/// Genuine chains, as DER.
+/// Genuine certificate chains, DER-encoded.
 static GENUINE: LazyLock<Vec<Vec<Vec<u8>>>> = LazyLock::new(|| {
     let read = |name: &&str| ders(&String::from_utf8(file(&format!("{name}/chain.pem"))).expect("PEM"));
     ["genoa", "milan-v2", "turin", "vlek"].iter().map(read).collect()
 });
 
-/// Uses the input as a chain in PEM, and as each certificate of a genuine chain, which the length of the input selects.
+/// Verifies the input as a PEM chain, and also substitutes it for each certificate of a genuine chain. The input's
+/// length selects the genuine chain.
 ///
 /// # Panics
-/// If a chain other than the genuine ones verifies.
+/// Panics if any chain other than a genuine chain verifies.
 pub fn run(data: &[u8]) {
     if let Ok(text) = std::str::from_utf8(data) {
         verify(text);

@@ -8,7 +8,7 @@ use crypto::{Certificate, cose::Sign1, sha256};
 
 use super::{check, container};
 
-/// Certificates of a real vendor.
+/// The certificate chain from a genuine UVM endorsement.
 static CHAIN: LazyLock<Vec<Certificate>> = LazyLock::new(|| {
     let message = Sign1::from_bytes(container().uvm_endorsements.as_deref().expect("it has one")).expect("a message");
     let chain = message.x5chain().expect("certificates");
@@ -18,7 +18,7 @@ static CHAIN: LazyLock<Vec<Certificate>> = LazyLock::new(|| {
         .collect()
 });
 
-/// Policies that the first certificate satisfies.
+/// The did:x509 policies that the leaf certificate satisfies.
 const SATISFIED: [&str; 7] = [
     "eku:1.3.6.1.4.1.311.76.59.1.1",
     "eku:1.3.6.1.4.1.311.76.59.1.2",
@@ -29,10 +29,10 @@ const SATISFIED: [&str; 7] = [
     "subject:ST:Washington",
 ];
 
-/// Resolves the input as an identifier, and as the policies of one.
+/// Resolves the input as a complete did:x509 identifier, and as the policy part of an identifier.
 ///
 /// # Panics
-/// If an identifier resolves that does not name the vendor.
+/// Panics if an identifier that does not identify the vendor resolves successfully.
 pub fn run(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
     if is_resolved(text) {

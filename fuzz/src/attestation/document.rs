@@ -4,10 +4,10 @@ use attestation::Document;
 
 use super::{GENUINE, check, verify, without_signature};
 
-/// Verifies the input as a document.
+/// Verifies the input as an evidence document.
 ///
 /// # Panics
-/// If a document verifies with claims other than those of a genuine one.
+/// Panics if a document verifies with claims that differ from those in the genuine evidence.
 pub fn run(data: &[u8]) {
     let document = match Document::from_json(data) {
         Ok(document) => document,
@@ -16,7 +16,7 @@ pub fn run(data: &[u8]) {
     assert!(data.len() <= 256 * 1024);
     let Some(claims) = verify(&document) else { return };
     let claims = without_signature(claims);
-    // Evidence without its endorsement is also valid.
+    // Genuine evidence is also valid without its UVM endorsement.
     let is_genuine = GENUINE
         .iter()
         .filter_map(verify)

@@ -8,10 +8,10 @@ use attestation::{
 
 use super::{also_verifies_signature, check, machine, verify};
 
-/// Uses the input as a paravisor's report, alone and in genuine evidence, and as runtime claims.
+/// Uses the input as a paravisor report, both alone and inside genuine evidence, and as runtime claims.
 ///
 /// # Panics
-/// If parts are found that do not exist, or unbound claims verify.
+/// Panics if the parser returns parts that are not in the input, or if claims that are not bound to the report verify.
 pub fn run(data: &[u8]) {
     claims(data);
     match parts(data, None) {

@@ -1,4 +1,4 @@
-//! Fuzz target for quotes of virtual TPMs.
+//! Fuzz target for vTPM quotes.
 
 use std::sync::LazyLock;
 
@@ -16,10 +16,10 @@ static KEY: LazyLock<PeerPublicKey> = LazyLock::new(|| {
         .clone()
 });
 
-/// Verifies the input as a quote.
+/// Verifies the input as a TPM quote.
 ///
 /// # Panics
-/// If a quote verifies that the key did not sign, or over other registers.
+/// Panics if a quote verifies that the attestation key did not sign, or that covers different PCR values.
 pub fn run(data: &[u8]) {
     let machine = machine();
     let quote = match Quote::parse(data) {

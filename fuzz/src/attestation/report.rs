@@ -1,4 +1,4 @@
-//! Fuzz target for processor reports.
+//! Fuzz target for SEV-SNP attestation reports.
 
 use attestation::{
     Caci, Document, Trail,
@@ -7,10 +7,10 @@ use attestation::{
 
 use super::{also_verifies_signature, bare, check, verify, without_signature};
 
-/// Verifies the input as a report, with the chain of a genuine one.
+/// Verifies the input as an attestation report, using a genuine report's certificate chain.
 ///
 /// # Panics
-/// If an invalid report is parsed, or one verifies that the processor did not sign.
+/// Panics if an invalid report is parsed, or if a report that the CPU did not sign verifies.
 pub fn run(data: &[u8]) {
     match Report::parse(data, &mut Trail::new()) {
         Ok(report) => fields(&report, data),

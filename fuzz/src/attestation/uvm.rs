@@ -1,4 +1,4 @@
-//! Fuzz target for endorsements of utility VMs.
+//! Fuzz target for utility VM (UVM) endorsements.
 
 use std::sync::LazyLock;
 
@@ -21,10 +21,10 @@ const PAYLOAD: &[u8] = br#"{"x-ms-sevsnpvm-launchmeasurement":"","x-ms-sevsnpvm-
 
 static KEY: LazyLock<SigningKey> = LazyLock::new(|| SigningKey::generate(Curve::P384).expect("a key"));
 
-/// Uses the input as a message, and as the protected header of a message with a valid signature of an unknown key.
+/// Uses the input as a COSE message, and as the protected header of a message that is validly signed by an unknown key.
 ///
 /// # Panics
-/// If an endorsement verifies that the vendor did not sign.
+/// Panics if an endorsement that the vendor did not sign verifies.
 pub fn run(data: &[u8]) {
     if let Some(endorsement) = read(data) {
         assert_eq!(endorsement, GENUINE.1);
@@ -57,13 +57,13 @@ fn read(message: &[u8]) -> Option<Endorsement> {
     }
 }
 
-/// Creates a message with this header.
+/// Builds a COSE_Sign1 message with the given protected header and signature.
 fn message(header: &[u8], signature: &[u8]) -> Vec<u8> {
     let parts = vec![bytes(header), Value::Map(Vec::new()), bytes(PAYLOAD), bytes(signature)];
     encode(&Value::Tag(18, Box::new(Value::Array(parts))))
 }
 
-/// Signs with a key that has no certificate.
+/// Signs `header` and the test payload with a key that has no certificate.
 fn sign(header: &[u8]) -> Vec<u8> {
     let covered = Value::Array(vec!["Signature1".into(), bytes(header), bytes(b""), bytes(PAYLOAD)]);
     KEY.sign(&encode(&covered)).expect("a signature")
