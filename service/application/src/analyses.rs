@@ -1,8 +1,9 @@
-//! Approved analyses: a query or program text that the owners of the data accept once, with the ranges of its parameters, the
-//! smallest group, and the amounts that each run charges.
+//! Approved analyses. An analysis is a query or program that the data owners approve once, together with its parameter
+//! ranges, its minimum group size and the budget amounts that each run charges.
 //!
-//! An analysis is a user document whose data have the only member `analysis`. Its approvers accept it as any such document. The service
-//! checks what is asked of it, and counts; the agreed program runs the text, and adds the noise.
+//! An analysis is stored as a user document whose data has the single field `analysis`, and is approved like any other
+//! user document. The service validates each request and accounts for the budget. The agreed workload runs the analysis
+//! and adds the noise.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,24 +26,24 @@ use crate::{
     },
 };
 
-/// Most parameters of an analysis, and budgets that it charges.
+/// Maximum number of parameters in an analysis, and of budgets that it charges.
 const MAX_ENTRIES: usize = 32;
-/// Most choices of a text.
+/// Maximum number of choices for a text parameter.
 const MAX_CHOICES: usize = 256;
-/// Most members who ask an analysis.
+/// Maximum number of members in an analysis's `askers` list.
 const MAX_ASKERS: usize = 100;
-/// Longest name of a language or parameter, in bytes.
+/// Maximum length of a language or parameter name, in bytes.
 const MAX_NAME_BYTES: usize = 64;
-/// Longest choice, in characters.
+/// Maximum length of a text parameter's choice, in characters.
 const MAX_CHOICE_CHARS: usize = 200;
-/// Longest given value in an error, in characters.
+/// Maximum number of characters of caller input to quote in an error message.
 const MAX_SHOWN_CHARS: usize = 100;
-/// Largest integer that every JSON parser keeps.
+/// Largest integer that every JSON parser represents exactly.
 const MAX_INTEGER: i64 = (1 << 53) - 1;
 
 const DAY: &[BorrowedFormatItem<'_>] = format_description!("[year]-[month]-[day]");
 
-/// An analysis, as its document has it.
+/// The definition of an analysis, as stored in its user document.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct Analysis {
@@ -51,16 +52,17 @@ pub(crate) struct Analysis {
     #[serde(default)]
     parameters: Map<String, Value>,
     smallest_group: Option<u64>,
-    /// What each run charges.
+    /// The amount that each run charges to each budget.
     #[serde(default)]
     amounts: Amounts,
-    /// Members who ask it. Then it runs for their questions only.
+    /// Members allowed to ask questions with this analysis. If set, the analysis only runs in response to their
+    /// questions.
     askers: Option<BTreeSet<String>>,
-    /// Time from which on it does not run any more.
+    /// Expiry time. The analysis cannot run at or after this time.
     until: Option<Moment>,
 }
 
-/// A parameter, with the values that are approved.
+/// The type and approved values of an analysis parameter.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(tag = "type", rename_all = "lowercase", deny_unknown_fields)]
 enum Parameter {
@@ -70,10 +72,10 @@ enum Parameter {
 }
 
 impl Analysis {
-    /// Parses the data of a user document; `None` if it is another one.
+    /// Parses the data of a user document. Returns `None` if the document is not an analysis.
     ///
     /// # Errors
-    /// 400 `InvalidAnalysis` that names the field.
+    /// 400 `InvalidAnalysis`, identifying the invalid field.
     fn of(data: &Value) -> Result<Option<Self>> {
         let fields = data.as_object().filter(|fields| fields.len() == 1);
         let Some(analysis) = fields.and_then(|fields| fields.get("analysis")?.as_object()) else {
@@ -118,10 +120,11 @@ impl Analysis {
         }
     }
 
-    /// Returns the parameters of a run in the order of the analysis: all that it has, each with an approved value.
+    /// Checks that `given` has an approved value for every parameter and nothing else, and returns the values in the
+    /// order in which the analysis declares them.
     ///
     /// # Errors
-    /// 403 `ParameterNotApproved` that names the parameter and its range.
+    /// 403 `ParameterNotApproved`, reporting the parameter and its approved range.
     pub(crate) fn check_parameters(&self, given: &Map<String, Value>) -> Result<Map<String, Value>> {
         if let Some(unknown) = given.keys().find(|name| !self.parameters.contains_key(*name)) {
             let known: Vec<&str> = self.parameters.keys().map(String::as_str).collect();
@@ -156,7 +159,8 @@ impl Analysis {
         Ok(checked)
     }
 
-    /// Refuses a run after the end of the analysis, and one without a question if members are named who ask it.
+    /// Rejects a run if the analysis has expired, or if the analysis lists `askers` and the run does not answer a
+    /// question.
     ///
     /// # Errors
     /// 403 `AnalysisEnded` or `QuestionNeeded`.
@@ -174,7 +178,7 @@ impl Analysis {
         Ok(())
     }
 
-    /// Returns what a program needs to run the analysis.
+    /// Returns the fields that a workload needs to run the analysis.
     pub(crate) fn shown(&self) -> Value {
         let mut shown = json!({ "language": self.language, "text": self.text });
         if let (Some(shown), Some(smallest)) = (shown.as_object_mut(), self.smallest_group) {
@@ -183,12 +187,12 @@ impl Analysis {
         shown
     }
 
-    /// Returns the language and the text.
+    /// Returns the language and the source text.
     pub(crate) fn source(&self) -> (&str, &str) {
         (&self.language, &self.text)
     }
 
-    /// Returns what each run charges.
+    /// Returns the amount that each run charges to each budget.
     pub(crate) fn amounts(&self) -> &Amounts {
         &self.amounts
     }
@@ -221,7 +225,7 @@ impl Parameter {
 
     fn admits(&self, value: &Value) -> bool {
         match self {
-            // Days in this form have the order of their texts.
+            // `YYYY-MM-DD` strings sort in chronological order.
             Self::Date { least, most } => value
                 .as_str()
                 .is_some_and(|day| is_day(day) && (least.as_str()..=most.as_str()).contains(&day)),
@@ -230,7 +234,7 @@ impl Parameter {
         }
     }
 
-    /// Describes the approved values.
+    /// Describes the approved values for use in an error message.
     fn range(&self) -> String {
         match self {
             Self::Date { least, most } => format!("a date from {least} to {most}"),
@@ -243,7 +247,7 @@ impl Parameter {
     }
 }
 
-/// Returns whether a text is a name that every language takes for a variable.
+/// Returns whether `text` is an ASCII identifier that any language can use as a variable name.
 fn is_name(text: &str) -> bool {
     let is_letter = |c: u8| c.is_ascii_alphabetic() || c == b'_';
     let has_letters = text.bytes().all(|c| is_letter(c) || c.is_ascii_digit());
@@ -254,33 +258,33 @@ fn is_day(text: &str) -> bool {
     Date::parse(text, DAY).is_ok_and(|day| day.to_string() == text)
 }
 
-/// Returns whether an amount can be charged.
+/// Returns whether `amount` can be charged to a budget, which requires it to be non-zero.
 pub(crate) fn is_amount(amount: Amount) -> bool {
     !amount.is_zero()
 }
 
-/// 400 `InvalidAnalysis`
+/// Builds a 400 `InvalidAnalysis` error.
 fn invalid(why: impl Into<String>) -> ApiError {
     ApiError::bad_request("InvalidAnalysis", format!("data.analysis: {}.", why.into()))
 }
 
-/// 400 `InvalidAnalysis` for a draft whose runs would be refused.
+/// Builds a 400 `InvalidAnalysis` error for a draft whose runs would be rejected.
 fn invalid_draft(why: &ApiError) -> ApiError {
     ApiError::bad_request("InvalidAnalysis", format!("data.analysis.amounts: {}", why.message))
 }
 
-/// 403 `ParameterNotApproved`
+/// Builds a 403 `ParameterNotApproved` error.
 fn not_approved(message: String) -> ApiError {
     ApiError::forbidden("ParameterNotApproved", message)
 }
 
 // Drafts and proposals.
 
-/// Checks the data of a user document if it is an analysis: its form, and once the contract is accepted also its budgets and
-/// approvers. Without approvers, the proposal names them.
+/// Validates a user document's data if the document is an analysis. The format is always checked, and the budgets and
+/// approvers are checked once the contract is accepted. If `approvers` is empty, the proposal supplies them later.
 ///
 /// # Errors
-/// 400 `InvalidAnalysis` that names the field, the budget or the missing approvers.
+/// 400 `InvalidAnalysis`, identifying the field, the budget or the missing approvers.
 pub(crate) fn check_document(tx: &mut Tx, contract: &str, data: &Value, approvers: &[Principal]) -> Result {
     let Some(analysis) = Analysis::of(data)? else {
         return Ok(());
@@ -316,11 +320,12 @@ pub(crate) fn check_document(tx: &mut Tx, contract: &str, data: &Value, approver
     check_owners(tx, &terms, &analysis.amounts, &members).map_err(|why| invalid_draft(&why))
 }
 
-/// Refuses an analysis unless the owners of each budget that it charges have approved it, so that nobody spends the budget of another.
-/// One that charges nothing is for all who decide on the contract, since the service cannot tell whose data it reads.
+/// Requires approval from the owners of every budget that an analysis charges, so that no party can spend another
+/// party's budget. An analysis that charges nothing needs approval from all members who vote on the contract, because
+/// the service cannot determine whose data it reads.
 ///
 /// # Errors
-/// 403 `OwnerNotAsked` that names those who are missing.
+/// 403 `OwnerNotAsked`, listing the missing approvers.
 fn check_owners(tx: &mut Tx, terms: &Terms, amounts: &Amounts, approvers: &BTreeSet<String>) -> Result {
     let mut owners = BTreeSet::new();
     for budget in amounts.keys().filter_map(|name| terms.budget(name)) {
@@ -350,13 +355,13 @@ fn check_owners(tx: &mut Tx, terms: &Terms, amounts: &Amounts, approvers: &BTree
 
 // Accepted analyses.
 
-/// An analysis that its approvers have accepted, and whose use they allow now.
+/// An analysis that its approvers have accepted and currently consent to running.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Approved {
     pub(crate) analysis: Analysis,
-    /// SHA-256 of the data of the document, as the service writes them, in hexadecimal digits.
+    /// Hex-encoded SHA-256 of the document's data, as serialised by the service.
     pub(crate) digest: String,
-    /// Members who have accepted it.
+    /// Members who voted to accept the analysis.
     members: BTreeSet<String>,
 }
 
@@ -372,7 +377,7 @@ impl Approved {
             let message = format!("UserDocument {document} is not an analysis: {why}");
             ApiError::forbidden("NotAnAnalysis", message)
         };
-        // Earlier versions have accepted data of any form.
+        // Documents accepted by older versions of cgs were not validated and may contain any data.
         let analysis = Analysis::of(data).map_err(|why| other(&why.message))?;
         let analysis = analysis.ok_or_else(|| other("its data must be {\"analysis\": {…}}, with no other fields."))?;
         Ok(Self {
@@ -382,12 +387,12 @@ impl Approved {
         })
     }
 
-    /// Returns whether a member has accepted the analysis under this id.
+    /// Returns whether the member voted to accept the analysis, using exactly the ID `member`.
     pub(crate) fn is_accepted_by(&self, member: &str) -> bool {
         self.members.contains(member)
     }
 
-    /// Refuses a run unless those whose data it may read have approved the analysis.
+    /// Rejects a run unless every party whose data the analysis may read has approved it.
     ///
     /// # Errors
     /// 403 `OwnerNotAsked`
@@ -397,10 +402,11 @@ impl Approved {
         check_owners(tx, &in_force.terms, &self.analysis.amounts, &members)
     }
 
-    /// Refuses a question by a member who has no part in the contract, or whom the analysis does not name.
+    /// Rejects a question from a member that is not a party to the contract, or that the analysis's `askers` list
+    /// excludes.
     ///
     /// # Errors
-    /// 403 `NotAsker` that names those who may ask.
+    /// 403 `NotAsker`, listing the members that may ask.
     pub(crate) fn check_asker(&self, tx: &mut Tx, in_force: &InForce, member: &str) -> Result {
         let parties = terms::deciders(tx, &in_force.terms)?;
         let now = |id: &String| in_force.former_parties.get(id).unwrap_or(id).clone();
@@ -421,14 +427,15 @@ impl Approved {
     }
 }
 
-/// Returns what a run of an accepted analysis charges; nothing for other documents.
+/// Returns the budget amounts that one run of an accepted analysis charges. The result is empty for any other document.
 pub(crate) fn amounts_of(tx: &mut Tx, document: &str) -> Result<Amounts> {
     let accepted = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())?.unwrap_or_default();
     let analysis = Analysis::of(accepted.get("data").unwrap_or(&Value::Null)).unwrap_or_default();
     Ok(analysis.map(|analysis| analysis.amounts).unwrap_or_default())
 }
 
-/// Returns the members who have accepted a document. An approver that had left when it was decided was not waited for.
+/// Returns the members who voted to accept a document. This may not be every approver, because the decision does not
+/// wait for approvers who have left.
 fn members_who_accepted(accepted: &Value) -> Result<BTreeSet<String>> {
     let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
     for vote in accepted.list("finalVotes") {
@@ -437,7 +444,7 @@ fn members_who_accepted(accepted: &Value) -> Result<BTreeSet<String>> {
             *votes.entry(id).or_default() += 1;
         }
     }
-    // The votes do not tell a member from a user of the same id, so both must have voted.
+    // Stored votes do not distinguish a member from a user with the same ID, so require a vote from both.
     let approvers: BTreeSet<Principal> = stored_approvers(accepted)?.into_iter().collect();
     let named = |id: &str| approvers.iter().filter(|approver| approver.id == id).count();
     let has_voted = |approver: &&Principal| votes.get(approver.id.as_str()).copied() == Some(named(&approver.id));

@@ -1,22 +1,23 @@
-//! Requests of clean rooms, from the evidence in the body to the wrapped response.
+//! Handling of attested clean room requests, from the evidence in the body to the wrapped (encrypted) response.
 //!
-//! In the order in which a request passes them:
+//! A request passes through these modules in order:
 //!
-//! 1. `input` parses the body. `request` has the evidence verified, and checks which key the evidence binds.
-//! 2. `statements` adds what signed statements say about its software and its machine. `matching` compares the claims with a
-//!    policy; `admission` does so with that of the contract and those that its clean rooms have set for delegates, which
-//!    `delegation` stores.
-//! 3. `release` checks that the consortium and its members agree to the execution of the contract, writes the release record,
-//!    and wraps the response once the record is committed.
+//! 1. `input` parses the body. `request` gets the evidence verified and checks which key is bound to it.
+//! 2. `statements` adds claims from signed statements about the clean room's software and machine. `matching` compares
+//!    the claims with a policy. `admission` applies that comparison to the contract's policy and to the delegate
+//!    policies that the contract's clean rooms have set, which `delegation` stores.
+//! 3. `release` checks that the consortium and its members consent to executing the contract, writes the key release
+//!    record, and wraps the response once the record is committed.
 //!
-//! [`AttestedContext`] carries the inputs that the node supplies: the time, random bytes, verified evidence and fresh keys.
+//! [`AttestedContext`] carries the inputs that the node supplies: the time, random bytes, verified evidence and fresh
+//! keys.
 //!
-//! **Invariant:** `release` is the only way out for data that only clean rooms may have. A [`PendingRelease`], from which the node
-//! makes the wrapped response, can be constructed in that module alone, which checks the consent and writes the release record in
-//! the same transaction. The node wraps the response after that transaction is committed. The fields of a [`PendingRelease`], of an
-//! [`AttestedOutput`] and of a verified request are private, and so is the key that responses are wrapped for. Public documents are
-//! wrapped without a record, and only in a transaction that has read no private table. Responses that are not wrapped are for
-//! acknowledgements and for public data.
+//! **Invariant:** data reserved for clean rooms can only leave the service through `release`. The node builds the
+//! wrapped response from a [`PendingRelease`], which only that module can construct. The module checks consent and
+//! writes the key release record in the same transaction, and the node wraps the response only after that transaction
+//! is committed. The fields of [`PendingRelease`], [`AttestedOutput`] and a verified request are private, as is the key
+//! that responses are wrapped for. Public documents are wrapped without a record, but only in a transaction that has
+//! not read any private table. Unwrapped responses carry only acknowledgements and public data.
 
 pub(crate) mod admission;
 pub mod bodies;
@@ -53,59 +54,61 @@ use crate::{
 };
 use raw_evidence::Evidence;
 
-/// Inputs of a handler beyond the state, the same in every run for one request, except the time.
+/// The inputs to an attested handler other than the stored state. Apart from the time, they stay the same across all
+/// runs of one request.
 ///
-/// A handler is a plain function on a transaction and may run again on a newer state. It requests slow operations, which are
-/// the verification of evidence and the generation of keys, by returning [`HandlerError::Needs`]. The node resolves the
-/// dependency on a blocking thread and runs the handler again from the start. So evidence is verified once, and slow
-/// operations do not delay other requests.
+/// A handler is a plain function over a transaction and may be rerun against newer state. It requests a slow operation
+/// (evidence verification or key generation) by returning [`HandlerError::Needs`]. The node then resolves the
+/// dependency on a blocking thread and reruns the handler from the start. As a result, evidence is verified only once,
+/// and slow operations do not delay other requests.
 pub struct AttestedContext {
     now: u64,
     uptime: Option<Uptime>,
     seed: Zeroizing<[u8; 32]>,
     evidence: Option<Result<VerifiedEvidence>>,
-    /// Also kept here, since others can have the cache forget them between two runs.
+    /// Verified statements. They are held here as well as in the shared cache, because other requests can evict them
+    /// between two runs of the handler.
     statements: Vec<CheckedStatement>,
     rsa_key: Option<Arc<RsaKey>>,
     ec_key: Option<Arc<SigningKey>>,
     caches: Arc<Caches>,
 }
 
-/// Result of the verification of evidence.
+/// The outcome of verifying a request's evidence.
 #[derive(Debug, Clone)]
 pub struct VerifiedEvidence {
-    /// The proven claims, or the check that failed.
+    /// The attested claims, or the check that failed.
     pub outcome: Result<Arc<Proven>, Rejection>,
-    /// The nonce that the evidence must bind: issued by this service and used by this request (D28).
+    /// The nonce that the evidence must bind. This service issued the nonce, and this request consumed it (D28).
     pub nonce: Option<[u8; 32]>,
 }
 
-/// Result of a slow operation that a handler needs.
+/// A slow operation whose result a handler needs before it can continue.
 #[derive(Debug)]
 pub enum Dependency {
-    /// Verification of this evidence, and use of the nonce, if any.
+    /// Verify the given evidence and consume the nonce, if there is one.
     Evidence(Box<dyn ParsedEvidence>, Option<[u8; 32]>),
-    /// Verification of a signed statement about the software or the machine.
+    /// Verify a signed statement about the clean room's software or machine.
     Statement(UnverifiedStatement),
-    /// A fresh RSA key of 2048 bits.
+    /// Generate a 2048-bit RSA key.
     RsaKey,
-    /// A fresh key on P-384.
+    /// Generate a P-384 key.
     EcKey,
 }
 
-/// A resolved [`Dependency`].
+/// The result of resolving a [`Dependency`].
 pub enum Resolved {
-    /// For [`Dependency::Evidence`]; an error if this service has not issued the nonce.
+    /// Result of [`Dependency::Evidence`]. Contains an error if this service did not issue the nonce.
     Evidence(Result<VerifiedEvidence>),
-    /// For [`Dependency::Statement`].
+    /// Result of [`Dependency::Statement`].
     Statement(CheckedStatement),
-    /// For [`Dependency::RsaKey`].
+    /// Result of [`Dependency::RsaKey`].
     RsaKey(Arc<RsaKey>),
-    /// For [`Dependency::EcKey`].
+    /// Result of [`Dependency::EcKey`].
     EcKey(Arc<SigningKey>),
 }
 
-/// Why a handler returned early.
+/// The reason that a handler returned early.
 #[derive(Debug)]
 pub enum HandlerError {
     /// The request is refused.
@@ -115,8 +118,8 @@ pub enum HandlerError {
 }
 
 impl AttestedContext {
-    /// Creates the context of a request from the node's clock in milliseconds since 1970, 32 random bytes, and the caches of
-    /// the node.
+    /// Creates a request context from the node's clock (milliseconds since the Unix epoch), a random 32-byte seed and
+    /// the node's caches.
     #[must_use]
     pub fn new(now: u64, seed: [u8; 32], caches: Arc<Caches>) -> Self {
         Self {
@@ -131,7 +134,7 @@ impl AttestedContext {
         }
     }
 
-    /// Sets the time since the machine of the node was started, by which windows of limits end.
+    /// Sets the uptime of the node's machine, which is used to determine when rate limit windows expire.
     #[must_use]
     pub fn with_uptime(self, uptime: Uptime) -> Self {
         Self {
@@ -140,7 +143,7 @@ impl AttestedContext {
         }
     }
 
-    /// Returns the point in time of the request, which is judged by `date`.
+    /// Returns the request's point in time, combining the effective `date` with the machine's uptime.
     pub(crate) fn instant(&self, date: Moment) -> Instant {
         Instant {
             date,
@@ -148,23 +151,23 @@ impl AttestedContext {
         }
     }
 
-    /// Returns the node's clock, in milliseconds since 1970, and the time since its machine was started.
+    /// Returns the node's clock, in milliseconds since the Unix epoch, and its machine's uptime.
     pub(crate) fn clocks(&self) -> (u64, Option<Uptime>) {
         (self.now, self.uptime.clone())
     }
 
-    /// Returns the time in milliseconds since 1970. The host sets this clock.
+    /// Returns the node's clock, in milliseconds since the Unix epoch. The host controls this clock.
     #[must_use]
     pub fn now(&self) -> u64 {
         self.now
     }
 
-    /// Sets the time, for another run after a while.
+    /// Updates the time before the handler is rerun after a delay.
     pub fn set_now(&mut self, now: u64) {
         self.now = now;
     }
 
-    /// Stores a resolved dependency for the next run.
+    /// Stores a resolved dependency for the handler's next run.
     pub fn supply(&mut self, resolved: Resolved) {
         match resolved {
             Resolved::Evidence(evidence) => self.evidence = Some(evidence),
@@ -178,37 +181,36 @@ impl AttestedContext {
         }
     }
 
-    /// Returns random bytes for one purpose, the same in every run.
+    /// Derives random bytes for `purpose`. Every run of the same request gets the same bytes.
     #[must_use]
     pub fn random(&self, purpose: &str) -> Zeroizing<[u8; 32]> {
         Zeroizing::new(hmac_sha256(&*self.seed, purpose.as_bytes()))
     }
 
-    /// Returns a fresh RSA key.
+    /// Returns the RSA key generated for this request.
     ///
     /// # Errors
-    /// [`HandlerError::Needs`] until it is resolved.
+    /// [`HandlerError::Needs`] until the node has generated the key.
     pub fn rsa_key(&self) -> Result<Arc<RsaKey>, HandlerError> {
         self.rsa_key.clone().ok_or(HandlerError::Needs(Dependency::RsaKey))
     }
 
-    /// Returns a fresh key on P-384.
+    /// Returns the P-384 key generated for this request.
     ///
     /// # Errors
-    /// [`HandlerError::Needs`] until it is resolved.
+    /// [`HandlerError::Needs`] until the node has generated the key.
     pub fn ec_key(&self) -> Result<Arc<SigningKey>, HandlerError> {
         self.ec_key.clone().ok_or(HandlerError::Needs(Dependency::EcKey))
     }
 
-    /// Returns the caches of the node.
     pub(crate) fn caches(&self) -> &Arc<Caches> {
         &self.caches
     }
 
-    /// Returns the result of verifying evidence that is good for one request only, so that no cache keeps it.
+    /// Returns the verification result for single-use evidence, without caching the result.
     ///
     /// # Errors
-    /// Those of `parse`; [`HandlerError::Needs`] until the evidence is verified.
+    /// Any error from `parse`; [`HandlerError::Needs`] until the evidence has been verified.
     pub(crate) fn verified_once(
         &self,
         parse: impl FnOnce() -> Result<Box<dyn ParsedEvidence>>,
@@ -225,7 +227,8 @@ impl AttestedContext {
         }
     }
 
-    /// Remembers verified evidence for [`crate::evidence::keep`]. Parses it only if it is new.
+    /// Caches verified evidence so that [`crate::evidence::keep`] can store it. Calls `parse` only if the evidence is
+    /// not already cached.
     fn remember(&self, proven: &Proven, parse: impl FnOnce() -> Result<Box<dyn ParsedEvidence>>) -> Result {
         if self.caches.documents.get(&proven.identity).is_some() {
             return Ok(());
@@ -238,12 +241,12 @@ impl AttestedContext {
         Ok(())
     }
 
-    /// Returns the result of verifying the evidence of this request. A request has one piece of evidence, which `parse` reads
-    /// if it was not verified before.
+    /// Returns the verification result for this request's evidence. A request carries a single evidence document, which
+    /// `parse` reads unless it has been verified before.
     ///
     /// # Errors
-    /// Those of `parse`; [`HandlerError::Needs`] until the evidence is verified; [`HandlerError::Refused`] if this service has not
-    /// issued the nonce.
+    /// Any error from `parse`; [`HandlerError::Needs`] until the evidence has been verified; [`HandlerError::Refused`]
+    /// if this service did not issue the nonce.
     fn verified(
         &self,
         key: &EvidenceKey,
@@ -258,7 +261,7 @@ impl AttestedContext {
             }
             return Ok(verified);
         }
-        // Using up a nonce is a dependency, too.
+        // Bypass the cache if there is a nonce, because the node consumes the nonce while resolving the dependency.
         let cached = if nonce.is_none() {
             self.caches.evidence.get(&key.digest)
         } else {

@@ -1,4 +1,4 @@
-//! Who may call an endpoint, and the principals in records: members and users.
+//! Authorisation of endpoint callers, and the principals (members and users) that appear in records.
 
 pub(crate) use protocol::{Principal, PrincipalKind};
 
@@ -9,8 +9,12 @@ use serde_json::Value;
 
 use crate::records::{self, MEMBERS_INFO, USER_IDENTITIES};
 
-/// Authorises a caller to read: members in any status (D17), users with a certificate, and users with a token who are
-/// registered with the tenant of the token or, if its issuer has no tenants, with the issuer.
+/// Authorises a caller for read access. The following callers are allowed:
+///
+/// - members in any status (D17);
+/// - users with a certificate;
+/// - users with a token, if they are registered with the token's tenant or, for an issuer without tenants, with the
+///   issuer.
 ///
 /// # Errors
 /// 400 `OidClaimMissing` (D4), 403 `CallerNotAuthorized` or `CallerTenantNotAuthorized`, 400
@@ -26,17 +30,17 @@ pub fn authorise(tx: &mut Tx, caller: &Caller) -> Result {
     }
 }
 
-/// The part of a member's record that decides whether it may write.
+/// The part of a member's record that determines whether the member has write access.
 #[derive(Deserialize)]
 struct MemberInfo {
     #[serde(default)]
     status: Value,
 }
 
-/// Requires that the caller is an Active member, as for all writes by members (D17).
+/// Requires the caller to be an Active member. Every write by a member needs this status (D17).
 ///
 /// # Errors
-/// 403 `CallerNotAuthorized` that names the status of the member.
+/// 403 `CallerNotAuthorized`, reporting the member's status.
 pub fn require_active_member(tx: &mut Tx, caller: &Caller) -> Result {
     let info = tx.get(MEMBERS_INFO, caller.id.as_bytes());
     let info: Option<MemberInfo> = info
@@ -57,10 +61,11 @@ pub fn require_active_member(tx: &mut Tx, caller: &Caller) -> Result {
     Err(ApiError::forbidden("CallerNotAuthorized", message))
 }
 
-/// Authorises a caller to write: as [`authorise`], but members must be Active (D17).
+/// Authorises a caller for write access. The rules are the same as in [`authorise`], except that members must be Active
+/// (D17).
 ///
 /// # Errors
-/// As [`authorise`] and [`require_active_member`].
+/// Any error from [`authorise`] or [`require_active_member`].
 pub fn authorise_write(tx: &mut Tx, caller: &Caller) -> Result {
     match caller.policy {
         CallerPolicy::MemberCert => require_active_member(tx, caller),
@@ -91,7 +96,7 @@ fn authorise_token(tx: &mut Tx, caller: &Caller) -> Result {
     Err(ApiError::forbidden("CallerTenantNotAuthorized", message))
 }
 
-/// Converts a claim to text, so that a number equals its digits.
+/// Converts a claim to a string, so that a number compares equal to the string of its digits.
 fn text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }

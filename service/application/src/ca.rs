@@ -1,4 +1,5 @@
-//! Certificate authorities of contracts: the consortium enables them by vote, and clean rooms get certificates from them.
+//! Per-contract certificate authorities (CAs). The consortium enables a CA by vote, and the CA then issues certificates
+//! to clean rooms.
 
 mod authority;
 
@@ -23,19 +24,19 @@ use crate::{
     records::{self, JsonFields, invalid},
 };
 
-/// Contract id to `{enabled, requestId, compromisedBefore}`, all strings. The last one is the id of the request whose authority replaces
-/// those with a compromised key.
+/// Maps a contract ID to `{enabled, requestId, compromisedBefore}`, all strings. `compromisedBefore` is the ID of the
+/// key request whose CA replaces earlier CAs with compromised keys.
 const SETTINGS: &str = "public:ccf.gov.ca";
-/// Common name of every authority.
+/// The common name (CN) of every contract CA.
 const NAME: &str = "Azure Clean Room CA";
 const DAY: i64 = 86_400;
-/// Validity of an authority in days (D25).
+/// Validity period of a CA certificate, in days (D25).
 const AUTHORITY_DAYS: i64 = 5 * 365;
-/// Default validity of a leaf in days: the most that web browsers accept.
+/// Default validity period of a leaf certificate, in days. This is the maximum that web browsers accept.
 const DEFAULT_LEAF_DAYS: i64 = 398;
-/// Longest validity that a request can have, in days. A leaf never outlives its authority.
+/// Maximum validity period that can be requested for a leaf certificate, in days. A leaf never outlives its CA.
 const MAX_LEAF_DAYS: u64 = 10 * 365;
-/// Subject alternative names of a leaf.
+/// Maximum number of subject alternative names in a leaf certificate.
 const MAX_NAMES: usize = 64;
 
 /// The generated key of a certificate authority.
@@ -46,7 +47,8 @@ pub struct AuthorityKey {
     request_id: String,
 }
 
-/// `POST /app/contracts/{contractId}/ca/generateSigningKey`: generates the voted key and its certificate, once.
+/// `POST /app/contracts/{contractId}/ca/generateSigningKey`: generates the CA key and certificate that the members
+/// voted for, once per vote.
 ///
 /// # Errors
 /// 403 `CallerNotAuthorized` (D17), 405 `CANotEnabled`.
@@ -95,10 +97,11 @@ pub struct AuthorityStatus {
     public_key: Option<String>,
 }
 
-/// `POST /app/contracts/{contractId}/ca/status`: whether the authority is enabled, and its certificate (D11).
+/// `POST /app/contracts/{contractId}/ca/status`: returns whether the contract's CA is enabled, and its certificate
+/// (D11).
 ///
 /// # Errors
-/// As [`authorise`].
+/// Any error from [`authorise`].
 pub fn get_status(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<AuthorityStatus>> {
     authorise(tx, caller)?;
     let contract = input.param("contractId");
@@ -117,12 +120,13 @@ pub fn get_status(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<
     Output::of(&status)
 }
 
-/// `POST /app/contracts/{contractId}/ca/generateEndorsedCert`: issues a certificate to a clean room that meets the policy of
-/// the contract or that of the delegate `ca/endorsed-cert`. `caCert` in the answer recognises the others.
+/// `POST /app/contracts/{contractId}/ca/generateEndorsedCert`: issues a certificate to a clean room that meets the
+/// contract's policy or the policy of the `ca/endorsed-cert` delegate. The response includes `caCert`, with which the
+/// clean room can verify the certificates of other clean rooms.
 ///
 /// # Errors
-/// Those of evidence and of the signature; 400 `EncryptionMissing`, `InvalidInput` that names the field (D4), 404
-/// `NoCASigningKey`, 405 `CACertificateExpired` (D25), 403 `ContractDisabled`.
+/// Evidence and signature errors; 400 `EncryptionMissing`; 400 `InvalidInput`, identifying the field (D4); 404
+/// `NoCASigningKey`; 405 `CACertificateExpired` (D25); 403 `ContractDisabled`.
 pub fn endorse(
     tx: &mut Tx,
     caller: &Caller,
@@ -175,7 +179,7 @@ pub fn endorse(
     })
 }
 
-/// Returns the id of the voted request for a key; `None` if the authority is not enabled.
+/// Returns the ID of the CA key request that the members voted for, or `None` if the CA is not enabled.
 fn voted_request(tx: &mut Tx, contract: &str) -> Result<Option<String>> {
     let Some(record) = records::get(tx, SETTINGS, contract.as_bytes())? else {
         return Ok(None);
@@ -186,7 +190,7 @@ fn voted_request(tx: &mut Tx, contract: &str) -> Result<Option<String>> {
         .map(str::to_owned))
 }
 
-/// Issues the certificate of a new authority.
+/// Issues the certificate for a new CA.
 fn new_certificate(key: &SigningKey, context: &AttestedContext) -> crypto::Result<Certificate> {
     let from = seconds(context) - DAY;
     let period = Period {
@@ -197,7 +201,7 @@ fn new_certificate(key: &SigningKey, context: &AttestedContext) -> crypto::Resul
     issue::authority(key, NAME, period, &serial)
 }
 
-/// A request for a certificate.
+/// A clean room's request for a leaf certificate.
 struct LeafRequest<'a> {
     subject: &'a str,
     /// Subject alternative names, separated by commas.
@@ -254,7 +258,7 @@ impl<'a> LeafRequest<'a> {
     }
 }
 
-/// Returns the validity period of a leaf, which ends with that of its authority at the latest (D25).
+/// Returns a leaf certificate's validity period, capped at the expiry of its CA (D25).
 fn leaf_period(context: &AttestedContext, days: i64, authority: &Certificate) -> Result<Period> {
     let now = seconds(context);
     if now > authority.not_after() {

@@ -1,4 +1,4 @@
-//! Last changes of records, so that lists have dates and authors.
+//! Lists the last change to each record, so that clients can show dates and authors.
 
 mod draft_versions;
 
@@ -28,14 +28,15 @@ pub use draft_versions::{
     USER_DOCUMENT_VERSION, USER_DOCUMENT_VERSIONS, WholeDraftVersion,
 };
 
-/// Most changes on a page, except for more of one transaction.
+/// Maximum number of changes per page. A page can exceed this limit, because one transaction's changes are never split
+/// across pages.
 const MAX_PER_PAGE: usize = 1000;
 
-/// Values of the parameter `kind`.
+/// The allowed values of the `kind` query parameter.
 const KINDS: &str = "contracts, acceptedContracts, proposals, decisions, documents, acceptedDocuments, userDocuments, \
     acceptedUserDocuments, members, users, identities, invitations, policies, consent, releases, secrets or results";
 
-/// The last change of a record.
+/// The transaction that last changed a record.
 struct Change {
     id: String,
     written: TxId,
@@ -67,13 +68,13 @@ pub struct Changes {
     next_link: Option<String>,
 }
 
-/// `GET /app/changes?kind=&contract=&to_seqno=`: the last changes of all records of a kind, newest first, each with its
-/// transaction, time and author. `contract` is required for secrets and results.
+/// `GET /app/changes?kind=&contract=&to_seqno=`: lists the last change to every record of one kind, newest first, each
+/// with its transaction, time and author. `contract` is required for secrets and results.
 ///
-/// Times and authors are missing while the ledger is being indexed, since a list without them is better than none.
+/// While the ledger is being indexed, times and authors are omitted rather than failing the request.
 ///
 /// # Errors
-/// As [`authorise`]; 400 `InvalidQueryParameterValue` that names the parameter; an error of the ledger.
+/// Any error from [`authorise`]; 400 `InvalidQueryParameterValue`, identifying the parameter; a ledger error.
 pub fn list_changes(
     tx: &mut Tx,
     caller: &Caller,
@@ -104,16 +105,16 @@ pub fn list_changes(
     Ok(Output::of(&body)?)
 }
 
-/// Records whose last changes are listed.
+/// The set of records whose last changes are listed.
 enum Listed {
-    /// The records of tables that share their keys.
+    /// Records spread over one or more tables that share the same keys.
     Tables(Vec<String>),
-    /// The policies, each of which is a table.
+    /// Clean room policies, each of which is stored as its own table.
     Policies,
 }
 
 impl Listed {
-    /// Returns the records of a kind.
+    /// Selects the records for a value of the `kind` query parameter.
     ///
     /// # Errors
     /// 400 `InvalidQueryParameterValue`
@@ -147,7 +148,7 @@ impl Listed {
         Ok(Self::Tables(tables.iter().map(|&table| table.to_owned()).collect()))
     }
 
-    /// Calls `visit` with the id and the last change of each record.
+    /// Calls `visit` with each record's ID and the transaction that last changed it.
     fn visit(&self, state: &State, mut visit: impl FnMut(&[u8], TxId)) {
         let Self::Tables(tables) = self else {
             let policies = state.maps().filter(|(_, table)| !table.is_empty());
@@ -167,9 +168,11 @@ impl Listed {
         }
     }
 
-    /// Returns the newest changes up to transaction `to`: a page of them, and the transaction from which the next page goes on.
+    /// Returns a page of the newest changes up to sequence number `to`, and the sequence number at which the next page
+    /// starts.
     ///
-    /// Each page reads all records again, so it compares their transactions alone. It collects only its own records.
+    /// Every page has to scan all records, so the scan compares only sequence numbers and collects only the records on
+    /// this page.
     fn newest(&self, state: &State, to: u64) -> (Vec<Change>, Option<u64>) {
         let mut seqnos = Vec::new();
         self.visit(state, |_, written| {
@@ -195,19 +198,20 @@ impl Listed {
     }
 }
 
-/// Authors by transaction, or by record where the state names them.
+/// The authors of changes, keyed by sequence number, or by record ID where the state itself identifies the author.
 #[derive(Default)]
 struct Authors {
     by_seqno: BTreeMap<u64, String>,
     by_id: BTreeMap<String, String>,
-    /// First transaction that the page has no room for.
+    /// Sequence number of the first transaction that did not fit on the page.
     unread: Option<u64>,
 }
 
 fn authors(tx: &mut Tx, kind: &str, changes: &[Change], ledger: &dyn LedgerHistory) -> Result<Authors, HistoryError> {
     let mut authors = Authors::default();
     match kind {
-        // The transactions of new proposals are as large as their texts.
+        // Read the proposer from the state, because a transaction that creates a proposal contains its full text and
+        // can be large.
         "proposals" => {
             for Change { id, .. } in changes {
                 let record = records::get(tx, PROPOSALS_INFO, id.as_bytes())?.unwrap_or_default();
@@ -217,7 +221,7 @@ fn authors(tx: &mut Tx, kind: &str, changes: &[Change], ledger: &dyn LedgerHisto
                     .extend(proposer.map(|proposer| (id.clone(), proposer.to_owned())));
             }
         }
-        // The id of a secret begins with that of its owner; secrets of clean rooms have no author.
+        // A secret's ID starts with its owner's ID. Secrets stored by clean rooms have no author.
         "secrets" => {
             let owner = |id: &str| id.split_once('_').map(|(owner, _)| owner.to_owned());
             let owners = changes

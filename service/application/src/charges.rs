@@ -1,8 +1,9 @@
-//! Charges: amounts that clean rooms take from the budgets of their contract before they compute, directly or by running an approved
-//! analysis.
+//! Budget charges: amounts that clean rooms deduct from their contract's budgets before computing, either directly or
+//! by running an approved analysis.
 //!
-//! The consent, the approval, the sums of the budgets and the record are one transaction, so budgets are never exceeded, however
-//! many clean rooms ask at once. The service counts; the agreed program adds the noise that an amount stands for.
+//! The consent check, the approval check, the budget update and the charge record form a single transaction, so
+//! concurrent clean rooms can never overspend a budget. The service only does the accounting. The agreed workload adds
+//! the noise that corresponds to the amount charged.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,19 +31,20 @@ use crate::{
     uptime::{Instant, Uptime},
 };
 
-/// Longest purpose of a charge, in characters.
+/// Maximum length of a charge's purpose, in characters.
 const MAX_PURPOSE_CHARS: usize = 500;
 
-/// Default and largest number of charges on a page.
+/// Default number of charges per page.
 const PER_PAGE: usize = 100;
 const MAX_PER_PAGE: usize = 1000;
 
-/// `POST /app/contracts/{contractId}/budgets/charge`: charges amounts for a clean room that meets the policy of the contract. It
-/// signs `{amounts, purpose?}` with the key that its evidence binds. A request with the same id counts once.
+/// `POST /app/contracts/{contractId}/budgets/charge`: charges budgets on behalf of a clean room that meets the
+/// contract's policy. The clean room signs `{amounts, purpose?}` with the key bound to its evidence. Retries with the
+/// same request ID are charged only once.
 ///
 /// # Errors
-/// Those of evidence and of the signature; 400 `InvalidInput`, 404 `BudgetNotFound`, 403 `BudgetExhausted` or `AnalysisNeeded`, and
-/// those of the consent and the terms of the contract.
+/// Evidence and signature errors; 400 `InvalidInput`; 404 `BudgetNotFound`; 403 `BudgetExhausted` or `AnalysisNeeded`;
+/// errors from checking consent and the contract's terms.
 pub fn charge_budgets(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
     let (request, data) = signed_request(tx, caller, input, context)?;
     let wanted = Wanted::read(&data)?;
@@ -54,12 +56,12 @@ pub fn charge_budgets(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut
     charge.answer(tx, &request, context, Map::new())
 }
 
-/// `POST /app/contracts/{contractId}/analyses/{documentId}/run`: charges one run of an approved analysis, and returns its text with
-/// the checked parameters. The clean room signs `{parameters}`.
+/// `POST /app/contracts/{contractId}/analyses/{documentId}/run`: charges one run of an approved analysis, and returns
+/// its source text with the validated parameters. The clean room signs `{parameters}`.
 ///
 /// # Errors
-/// As [`charge_budgets`]; 403 `UserDocumentNotAccepted`, `UserDocumentRuntimeOptionDisabled`, `NotAnAnalysis`, `OwnerNotAsked` or
-/// `ParameterNotApproved`.
+/// Any error from [`charge_budgets`]; 403 `UserDocumentNotAccepted`, `UserDocumentRuntimeOptionDisabled`,
+/// `NotAnAnalysis`, `OwnerNotAsked` or `ParameterNotApproved`.
 pub fn run_analysis(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
     let (request, data) = signed_request(tx, caller, input, context)?;
     let given = match data.get("parameters") {
@@ -72,10 +74,10 @@ pub fn run_analysis(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut A
     run.charge().answer(tx, &request, context, answer)
 }
 
-/// Charges the run that answers a question, and returns what [`run_analysis`] returns.
+/// Charges the analysis run that answers a question, and returns the same response as [`run_analysis`].
 ///
 /// # Errors
-/// As [`run_analysis`], without those of evidence.
+/// The same as [`run_analysis`], except for evidence errors.
 pub(crate) fn begin_question(
     tx: &mut Tx,
     request: &AdmittedRequest,
@@ -87,10 +89,10 @@ pub(crate) fn begin_question(
     run.charge().answer(tx, request, context, answer)
 }
 
-/// Returns what [`begin_question`] has returned, for a question that `charged` has charged.
+/// Rebuilds the response of [`begin_question`] for a question that the transaction `charged` has already charged.
 ///
 /// # Errors
-/// As [`run_analysis`], without those of evidence.
+/// The same as [`run_analysis`], except for evidence errors.
 pub(crate) fn repeat_question(
     tx: &mut Tx,
     lineage: &Lineage,
@@ -106,11 +108,11 @@ pub(crate) fn repeat_question(
     Ok(Output::json(&answer.into()).into())
 }
 
-/// `POST /app/contracts/{contractId}/budgets`: the budgets of an accepted contract and what is left of them, for clean rooms, members
-/// and users.
+/// `POST /app/contracts/{contractId}/budgets`: lists an accepted contract's budgets and their remaining amounts.
+/// Available to clean rooms, members and users.
 ///
 /// # Errors
-/// As [`authorise`]; without credentials those of evidence; 404 `ContractNotAccepted`.
+/// Any error from [`authorise`]; evidence errors for a caller without credentials; 404 `ContractNotAccepted`.
 pub fn list_budgets(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
     let contract = input.param("contractId");
     authorise_or_verify(tx, caller, input, contract, context)?;
@@ -122,8 +124,8 @@ pub fn list_budgets(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut A
     Ok(Output::json(&json!({ "budgets": budgets })).into())
 }
 
-/// Verifies the evidence of a request and the signature over its data, and returns both. Evidence alone charges nothing: others may
-/// have seen it.
+/// Verifies a request's evidence and the signature over its data, and returns the admitted request and the data.
+/// Evidence alone cannot authorise a charge, because others may have seen it.
 pub(crate) fn signed_request(
     tx: &mut Tx,
     caller: &Caller,
@@ -137,7 +139,7 @@ pub(crate) fn signed_request(
     Ok((verified, data))
 }
 
-/// The signed data of a direct charge.
+/// The signed payload of a request to charge budgets directly.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Wanted {
@@ -171,11 +173,11 @@ impl Wanted {
     }
 }
 
-/// What a clean room charges, and for what.
+/// The amounts that a clean room charges, and the purpose or analysis run that they pay for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Charge {
     amounts: Amounts,
-    /// In the words of the program.
+    /// Free-form purpose supplied by the workload.
     purpose: Option<String>,
     run: Option<Run>,
 }
@@ -186,25 +188,25 @@ struct Run {
     document: String,
     approved: Approved,
     parameters: Map<String, Value>,
-    /// Id of the question that it answers.
+    /// ID of the question that the run answers, if any.
     question: Option<String>,
 }
 
-/// The run that a question asks for.
+/// The analysis run that a question requests.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct AskedRun<'a> {
-    /// Id of the question.
+    /// The question's ID.
     pub(crate) question: &'a str,
-    /// Id of the document with the analysis.
+    /// ID of the user document that contains the analysis.
     pub(crate) document: &'a str,
     pub(crate) parameters: &'a Map<String, Value>,
 }
 
-/// Result of a charge.
+/// The result of applying a charge to a contract's budgets.
 struct Charged {
-    /// The charged budgets.
+    /// The charged budgets, with their remaining amounts.
     budgets: Vec<RemainingBudget>,
-    /// The transaction that has counted an earlier attempt of the same request.
+    /// ID of the transaction that already charged a previous attempt of the same request, if any.
     earlier: Option<String>,
     time: Moment,
 }
@@ -229,7 +231,7 @@ impl Run {
         })
     }
 
-    /// Returns what the program needs, for the answer to its request.
+    /// Returns the response fields that the workload needs to run the analysis.
     fn shown(&self) -> Map<String, Value> {
         let mut shown = Map::new();
         shown.insert("analysis".into(), self.approved.analysis.shown());
@@ -251,12 +253,12 @@ impl Run {
 }
 
 impl Charge {
-    /// Adds the amounts to their budgets, unless that was done for an earlier attempt of the same request. `request` is the digest in
-    /// the record.
+    /// Charges the amounts to their budgets, unless a previous attempt of the same request already did. `request` is
+    /// the request digest stored in the charge record.
     ///
     /// # Errors
-    /// Those of the consent and the terms of the contract; 404 `BudgetNotFound`; 403 `OwnerNotAsked`, `AnalysisNeeded` or
-    /// `BudgetExhausted`.
+    /// Errors from checking consent and the contract's terms; 404 `BudgetNotFound`; 403 `OwnerNotAsked`,
+    /// `AnalysisNeeded` or `BudgetExhausted`.
     fn count(
         &self,
         tx: &mut Tx,
@@ -304,7 +306,8 @@ impl Charge {
         })
     }
 
-    /// Counts the charge and records it, unless it was recorded for an earlier attempt. `answer` has the further members of the answer.
+    /// Applies and records the charge, unless a previous attempt already recorded it, and builds the response. `answer`
+    /// holds additional response fields.
     fn answer(
         self,
         tx: &mut Tx,
@@ -317,8 +320,8 @@ impl Charge {
         if is_reviewed(tx, contract)? {
             record.shift_remove("purpose");
         }
-        // A program can choose an id that others guess, so the digest covers only what the record says. A question is charged once, as its
-        // own record tells.
+        // A workload can choose a guessable request ID, so the digest covers only what the charge record already
+        // discloses. A question needs no digest, because the question's own record ensures that it is charged once.
         let of_question = self.run.as_ref().is_some_and(|run| run.question.is_some());
         let digest = charge_digest(request, &to_js_text(&Value::Object(record.clone()))).filter(|_| !of_question);
         let charged = self.count(tx, contract, digest.as_deref(), context.clocks())?;
@@ -346,7 +349,7 @@ impl Charge {
         )?)
     }
 
-    /// Returns what the record says of the charge.
+    /// Returns the fields that describe the charge in its ledger record.
     fn statements(&self) -> Map<String, Value> {
         let mut statements = Map::new();
         if let Some(run) = &self.run {
@@ -366,7 +369,8 @@ impl Charge {
     }
 }
 
-/// Adds amounts to a record or answer: in thousandths, and exactly where these are too coarse.
+/// Adds amounts to a record or response, rounded to thousandths. Amounts that need more precision are also added
+/// exactly, in a second field.
 fn put_amounts(into: &mut Map<String, Value>, [name, exact]: [&str; 2], amounts: &Amounts, round: fn(Amount) -> u64) {
     let rounded: BTreeMap<&String, u64> = amounts.iter().map(|(name, amount)| (name, round(*amount))).collect();
     into.insert(name.into(), json!(rounded));
@@ -379,19 +383,20 @@ fn put_amounts(into: &mut Map<String, Value>, [name, exact]: [&str; 2], amounts:
     }
 }
 
-/// Adds what is left of budgets, by their names.
+/// Adds the remaining amount of each budget, keyed by budget name.
 fn put_left(into: &mut Map<String, Value>, budgets: &[RemainingBudget]) {
     let left = budgets.iter().map(|budget| (budget.name.clone(), budget.rest()));
     put_amounts(into, ["left", "exactLeft"], &left.collect(), Amount::thousandths);
 }
 
-/// Says that a charge was counted before, and by which transaction. The program may have given out a result for the first answer already.
+/// Marks a response as a repeat of an existing charge and adds that charge's transaction ID. The workload may already
+/// have output a result after the first response.
 fn put_earlier(into: &mut Map<String, Value>, transaction: Option<String>) {
     add_some(into, "transactionId", transaction);
     into.insert("repeated".into(), true.into());
 }
 
-/// Returns the exact amounts of a record.
+/// Reads the exact amounts from a record, preferring the `exact` field over the rounded field.
 fn amounts_in(record: &Value, [name, exact]: [&str; 2]) -> Value {
     let mut amounts = record.get(name).and_then(Value::as_object).cloned().unwrap_or_default();
     let finer = record.get(exact).and_then(Value::as_object).into_iter().flatten();
@@ -399,19 +404,19 @@ fn amounts_in(record: &Value, [name, exact]: [&str; 2]) -> Value {
     amounts.into()
 }
 
-/// Returns whether results of the contract leave only by approval. A program could tell a result as the purpose of a charge, so
-/// such a purpose does not reach the ledger.
+/// Returns whether the contract's results need review before they leave the clean room. If so, a charge's purpose is
+/// kept out of the ledger, because a workload could use it to leak a result.
 fn is_reviewed(tx: &mut Tx, contract: &str) -> Result<bool> {
     Ok(terms::of_contract(tx, contract)?.results.is_some())
 }
 
-/// Returns the exact amounts of the record of a charge, by the names of budgets.
+/// Returns the exact amounts in a charge record, keyed by budget name.
 #[must_use]
 pub fn exact_amounts(record: &Value) -> BTreeMap<String, Amount> {
     serde_json::from_value(amounts_in(record, ["amounts", "exactAmounts"])).unwrap_or_default()
 }
 
-/// Returns the amounts in a record: `0.500 of privacy of vitals-2025`.
+/// Formats the amounts in a charge record, for example `0.500 of privacy of vitals-2025`.
 pub fn amounts_in_words(record: &Value) -> String {
     let amounts = exact_amounts(record);
     let amounts: Vec<String> = amounts
@@ -425,13 +430,14 @@ pub fn amounts_in_words(record: &Value) -> String {
     }
 }
 
-// Lists of charges.
+// Listing charges.
 
-/// `GET /app/contracts/{contractId}/charges?to_seqno=&limit=`: the charges of a contract, newest first, each with its transaction and
-/// what it left. Those of the contracts that it has replaced are among them, since its budgets go on with their sums.
+/// `GET /app/contracts/{contractId}/charges?to_seqno=&limit=`: lists a contract's charges, newest first, each with its
+/// transaction and the budget that remained. Charges under the contracts that this contract replaced are included,
+/// because their spending carries over.
 ///
 /// # Errors
-/// As [`authorise`]; 400 `InvalidQueryParameterValue` that names the parameter; an error of the ledger.
+/// Any error from [`authorise`]; 400 `InvalidQueryParameterValue`, identifying the parameter; a ledger error.
 pub fn list_charges(
     tx: &mut Tx,
     caller: &Caller,
@@ -486,9 +492,10 @@ pub fn list_charges(
     Ok(Output::json(&body.into()))
 }
 
-// Verification by auditors.
+// Auditing charge records.
 
-/// Returns the budgets of a contract, each with all that was spent of it, also under the contracts that this one has replaced.
+/// Returns each of a contract's budgets with its total spending, including spending under the contracts that it
+/// replaced.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -499,12 +506,13 @@ pub fn sums(tx: &mut Tx, contract: &str) -> Result<Vec<(RemainingBudget, Amount)
     budgets.into_iter().map(with_sum).collect()
 }
 
-/// Compares a record of [`CHARGES`] with the state that it was written on: there was consent, the analysis was approved with these
-/// parameters and amounts, and the sums are right. Returns a description of the first difference. The sums
-/// ([`crate::terms::BUDGETS`]) are written to `tx` as the service had to write them.
+/// Checks a [`CHARGES`] record against the state on which it was written: consent must have been in place, the analysis
+/// must have been approved with the recorded parameters and amounts, and the totals must be correct. Returns a
+/// description of the first inconsistency. The budget totals ([`crate::terms::BUDGETS`]) that the service should have
+/// stored are written to `tx`.
 ///
 /// # Errors
-/// 500 if a record of the state is invalid.
+/// 500 if a stored record is invalid.
 pub fn inconsistency(tx: &mut Tx, contract: &str, record: &Value) -> Result<Option<String>> {
     let (time, clock) = terms::recorded_time(record);
     if time != Some(terms::time(tx, contract, clock)?) {
@@ -549,7 +557,7 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, record: &Value) -> Result<Opti
     policy_difference(tx, contract, record, clock)
 }
 
-/// Returns the charge that a record is about.
+/// Reconstructs the charge that a ledger record describes.
 fn recorded(tx: &mut Tx, contract: &str, record: &Value) -> Result<Charge> {
     if let Some(document) = record.text("analysis") {
         let none = Map::new();

@@ -1,5 +1,5 @@
-//! Contracts: drafts that members edit together, accepted by a vote of the consortium, with a clean room policy and a
-//! deployment.
+//! Contract endpoints. Members edit a draft together, the consortium accepts it by vote, and the contract then has a
+//! clean room policy and a deployment.
 
 mod deployment;
 mod policy;
@@ -54,12 +54,13 @@ pub struct ContractId {
     id: String,
 }
 
-/// `PUT /app/contracts/{contractId}`: writes a draft. Fails unless an existing draft is still at the
-/// version in the body.
+/// `PUT /app/contracts/{contractId}`: writes a draft. If a draft already exists, the request body must specify its
+/// current version.
 ///
 /// # Errors
-/// 403 `CallerNotAuthorized` (D17) or `NotParty`, 405 `ContractAlreadyAccepted`, 400 `InvalidInput` (D4), `DataMissing`,
-/// `InvalidTerms`, `TermsNotSupported` or `TextNotSealed`, 409 `ContractAlreadyExists` or `ContractProposed`, 412 `PreconditionFailed`.
+/// 403 `CallerNotAuthorized` (D17) or `NotParty`, 405 `ContractAlreadyAccepted`, 400 `InvalidInput` (D4),
+/// `DataMissing`, `InvalidTerms`, `TermsNotSupported` or `TextNotSealed`, 409 `ContractAlreadyExists` or
+/// `ContractProposed`, 412 `PreconditionFailed`.
 pub fn put_contract(tx: &mut Tx, caller: &Caller, request: Request<'_, ContractDraft>) -> Result<Output> {
     require_active_member(tx, caller)?;
     let id = request.param("contractId");
@@ -79,19 +80,19 @@ pub fn put_contract(tx: &mut Tx, caller: &Caller, request: Request<'_, ContractD
     CONTRACT.put(tx, caller, id, version.as_deref(), &draft.into())
 }
 
-/// `POST /app/contracts/{contractId}`: returns a contract as accepted, proposed or draft.
+/// `POST /app/contracts/{contractId}`: returns a contract in its current state: accepted, proposed or draft.
 ///
 /// # Errors
-/// As [`authorise`]; 404 `ContractNotFound`.
+/// Any error from [`authorise`]; 404 `ContractNotFound`.
 pub fn get_contract(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Voted<ContractContent>>> {
     authorise(tx, caller)?;
     VOTED.get(tx, input.param("contractId"))
 }
 
-/// `GET /app/contracts?state=`: the ids of all contracts, or of those in one state.
+/// `GET /app/contracts?state=`: lists contract IDs, optionally filtered by state.
 ///
 /// # Errors
-/// As [`authorise`]; 400 `InvalidParameter`.
+/// Any error from [`authorise`]; 400 `InvalidParameter`.
 pub fn list_contracts(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<List<ContractId>>> {
     authorise(tx, caller)?;
     let state = input.query.get("state").filter(|state| !state.is_empty());
@@ -118,7 +119,7 @@ pub fn list_contracts(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Out
     Output::of(&List { value })
 }
 
-// The terms in force.
+// Endpoint for a contract's terms in force.
 
 /// The terms in force for an accepted contract, and the key releases that remain under its limits.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -149,11 +150,12 @@ pub struct TermsInForce {
     next_policy: Option<AnnouncedPolicy>,
 }
 
-/// `GET /app/contracts/{contractId}/terms`: the terms in force of an accepted contract, as extended, the time by which they are
-/// judged, whether they allow releases, what is left of limits and budgets, and when the policy of the clean rooms will be replaced.
+/// `GET /app/contracts/{contractId}/terms`: returns an accepted contract's terms in force, including any extensions.
+/// The response also reports the time at which the terms are evaluated, whether they allow key releases, the remaining
+/// limits and budgets, and when the clean room policy will be replaced.
 ///
 /// # Errors
-/// As [`authorise`]; 404 `ContractNotAccepted`.
+/// Any error from [`authorise`]; 404 `ContractNotAccepted`.
 pub fn get_terms(
     tx: &mut Tx,
     caller: &Caller,

@@ -1,4 +1,5 @@
-//! Delegates of a contract: a clean room allows other clean rooms to have a secret, a subject of tokens or a certificate.
+//! Delegate endpoints, with which a clean room gives other clean rooms access to a secret, a token subject or a
+//! certificate.
 
 use attestation::EvidenceKind;
 use handler::{Caller, Input, Output, Request, Result, Stored};
@@ -21,7 +22,7 @@ use crate::{
     schemas::AcceptedClaims,
 };
 
-/// Values of one claim.
+/// Maximum number of allowed values for one claim.
 const MAX_VALUES: usize = 256;
 
 /// A contract's delegates.
@@ -60,11 +61,12 @@ pub struct DelegateClaims {
     claims: Stored<AcceptedClaims>,
 }
 
-/// `GET /app/contracts/{contractId}/cleanroompolicy/delegates[?inactive=true]`: the delegates that have not lapsed, and on request
-/// those that grant no access, with the reason.
+/// `GET
+/// /app/contracts/{contractId}/cleanroompolicy/delegates[?inactive=true]`: lists the delegates that have not lapsed. With `inactive=true`,
+/// it also lists the delegates that grant no access, with the reason.
 ///
 /// # Errors
-/// As [`authorise`].
+/// Any error from [`authorise`].
 pub fn list_delegates(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Delegates>> {
     authorise(tx, caller)?;
     let contract = input.param("contractId");
@@ -93,11 +95,11 @@ pub fn list_delegates(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Out
     Output::of(&delegates)
 }
 
-/// `POST /app/contracts/{contractId}/cleanroompolicy/delegates/{delegateType}/{delegateId}`: the claims of a delegate's policy,
-/// without the inherited ones.
+/// `POST /app/contracts/{contractId}/cleanroompolicy/delegates/{delegateType}/{delegateId}`: returns the claims in a
+/// delegate's policy, excluding inherited claims.
 ///
 /// # Errors
-/// As [`authorise`].
+/// Any error from [`authorise`].
 pub fn get_delegate(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<DelegateClaims>> {
     authorise(tx, caller)?;
     let delegate = delegation::find(tx, input.param("contractId"), delegate(input), input.now)?;
@@ -106,14 +108,14 @@ pub fn get_delegate(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
     })
 }
 
-/// `PUT /app/contracts/{contractId}/cleanroompolicy/delegates/{delegateType}/{delegateId}`: a clean room that meets the policy
-/// of the contract adds claims to the policy of a delegate, or removes some. The policy is in force while that clean room would
-/// still meet the policy of the contract.
+/// `PUT /app/contracts/{contractId}/cleanroompolicy/delegates/{delegateType}/{delegateId}`: lets a clean room that
+/// meets the contract's policy add claims to a delegate's policy or remove them. The delegate's policy stays in force
+/// for as long as that clean room would still meet the contract's policy.
 ///
 /// # Errors
-/// Those of evidence and of the signature; 400 `InvalidInput` for an invalid change (D4), or one that the voted policy
-/// rules out (D55); 403 `ContractDisabled` without
-/// consent to the execution, `SubjectNotAllowed` for subjects of another contract (D36).
+/// Evidence and signature errors; 400 `InvalidInput` if the change is invalid (D4) or the voted policy rules it out
+/// (D55); 403 `ContractDisabled` without consent to execute the contract; 403 `SubjectNotAllowed` for another
+/// contract's token subject (D36).
 pub fn put_delegate(
     tx: &mut Tx,
     caller: &Caller,
@@ -130,7 +132,8 @@ pub fn put_delegate(
     let policy = matching::of_contract(tx, contract, context.now())?;
     let mut delegated = delegation::find(tx, contract, delegate, context.now())?;
     if change == PolicyChange::Add && delegated.standing != DelegatorStanding::Admitted {
-        // The new delegator must not vouch for claims that an unendorsed machine may have set.
+        // Start from an empty policy, so that the new delegator does not vouch for claims that an unendorsed machine
+        // may have set.
         delegated = DelegatedPolicy::default();
     }
     change.apply(&mut delegated.claims, claims, "clean room policy")?;
@@ -149,7 +152,7 @@ pub fn put_delegate(
     Ok(Output::empty().into())
 }
 
-/// Returns the delegate in the path. Deprecated paths (D29) imply its kind.
+/// Returns the delegate identified by the request path. The deprecated routes (D29) imply the delegate's kind.
 fn delegate(input: &Input) -> DelegateName<'_> {
     let deprecated = [("secrets", "secretId"), (oidc::FEDERATION, "subjectName")];
     let mut deprecated = deprecated.into_iter().map(|(kind, param)| DelegateName {
@@ -163,7 +166,7 @@ fn delegate(input: &Input) -> DelegateName<'_> {
     deprecated.find(|delegate| !delegate.id.is_empty()).unwrap_or(current)
 }
 
-/// Parses the signed data of a change, `{type, policyType?, claims}`.
+/// Parses the signed payload of a policy change, `{type, policyType?, claims}`.
 fn parse_change(data: &Value) -> Result<(PolicyChange, &'static EvidenceKind, &Map<String, Value>)> {
     let text = |name: &str| data.get(name).map(|value| records::text(value, name)).transpose();
     let Some(change) = text("type")?.and_then(PolicyChange::from_name) else {
@@ -188,9 +191,10 @@ fn parse_change(data: &Value) -> Result<(PolicyChange, &'static EvidenceKind, &M
     }
 }
 
-// Changes of claims.
+// Adding and removing claims.
 
-/// Change of the claims of a policy. The constitution changes voted policies by the same rules (`constitution/claims.js`).
+/// An operation on a policy's claims. The constitution applies the same rules when it changes voted policies
+/// (`constitution/claims.js`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PolicyChange {
     Add,
@@ -206,10 +210,11 @@ impl PolicyChange {
         }
     }
 
-    /// Applies the change `requested` to `claims`. Errors name the policy by `policy_name`.
+    /// Adds the `requested` claim values to `claims`, or removes them. `policy_name` identifies the policy in error
+    /// messages.
     ///
     /// # Errors
-    /// 400 `InvalidInput` that names the claim.
+    /// 400 `InvalidInput`, identifying the claim.
     pub(crate) fn apply(
         self,
         claims: &mut Map<String, Value>,
@@ -227,7 +232,8 @@ impl PolicyChange {
     }
 }
 
-/// Parses the values of a claim: at least one, and only types that occur in evidence.
+/// Parses a claim's allowed values. There must be at least one, and each must have a type that occurs in evidence:
+/// string, number or boolean.
 fn parse_values(name: &str, values: &Value) -> Result<Vec<Value>> {
     let values = values.as_array().cloned().unwrap_or_else(|| vec![values.clone()]);
     let plain = values

@@ -1,4 +1,4 @@
-//! Documents of members and of users, which belong to contracts.
+//! Endpoints for member documents and user documents, which are attached to contracts.
 
 use handler::{ApiError, Caller, Input, Nullable, Output, Request, Result, Sent, Stored, to_js_text, typed_to_js_text};
 use kv::Tx;
@@ -19,10 +19,10 @@ use crate::{
     user_proposals::open_proposal_for,
 };
 
-// Documents of members: drafts like contracts, accepted by a vote of the consortium.
+// Member documents. Like contracts, they start as drafts and are accepted by a vote of the consortium.
 //
-// A document belongs to a contract, and its id is unique in the service. So the contract id in the path is ignored, except for
-// clean rooms.
+// A document belongs to one contract, but its ID is unique across the service. The contract ID in the path is therefore
+// ignored, except in clean room requests.
 
 const VOTED: VotedKind<MemberDocument> = VotedKind {
     kind: MEMBER_DOCUMENT,
@@ -75,20 +75,21 @@ pub fn put_member_document(tx: &mut Tx, caller: &Caller, request: Request<'_, Me
     MEMBER_DOCUMENT.put(tx, caller, id, body.version.as_deref(), &draft)
 }
 
-/// `POST /app/contracts/{contractId}/memberdocuments/{documentId}`: returns a document as accepted, proposed or draft.
+/// `POST /app/contracts/{contractId}/memberdocuments/{documentId}`: returns a member document in its current state:
+/// accepted, proposed or draft.
 ///
 /// # Errors
-/// As [`authorise`]; 404 `DocumentNotFound`.
+/// Any error from [`authorise`]; 404 `DocumentNotFound`.
 pub fn get_member_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Voted<MemberDocument>>> {
     authorise(tx, caller)?;
     VOTED.get(tx, input.param("documentId"))
 }
 
-/// `POST /app/contracts/{contractId}/memberdocuments/accepted/{documentId}`: an accepted document of the contract,
-/// wrapped for a clean room that meets its policy.
+/// `POST /app/contracts/{contractId}/memberdocuments/accepted/{documentId}`: returns one of the contract's accepted
+/// member documents, wrapped for a clean room that meets the contract's policy.
 ///
 /// # Errors
-/// As [`accepted_document`].
+/// Any error from [`accepted_document`].
 pub fn get_accepted_member_document(
     tx: &mut Tx,
     caller: &Caller,
@@ -104,20 +105,20 @@ pub fn get_accepted_member_document(
     )
 }
 
-/// `GET /app/contracts/{contractId}/memberdocuments`: the ids of all documents, of every contract.
+/// `GET /app/contracts/{contractId}/memberdocuments`: lists the IDs of all member documents, across all contracts.
 ///
 /// # Errors
-/// As [`authorise`].
+/// Any error from [`authorise`].
 pub fn list_member_documents(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<Vec<DocumentId>>> {
     authorise(tx, caller)?;
     let ids = MEMBER_DOCUMENT.ids(tx).into_iter().map(|id| DocumentId { id });
     Output::of(&ids.collect())
 }
 
-// Documents of users: drafts of members and users, accepted by the approvers of each document.
+// User documents. Members and users draft them, and each document is accepted by its own approvers.
 //
-// If a draft names its approvers, a proposal must name the same (D13). As for documents of members, the contract id in the
-// path is ignored, except for clean rooms.
+// If a draft lists approvers, its proposal must list the same approvers (D13). As with member documents, the contract
+// ID in the path is ignored, except in clean room requests.
 
 /// A new or updated draft of a user document.
 #[derive(Deserialize, JsonSchema)]
@@ -234,8 +235,8 @@ pub struct LabelledDocument {
 /// `PUT /app/contracts/{contractId}/userdocuments/{documentId}`: writes a draft.
 ///
 /// # Errors
-/// As [`authorise_write`]; 405 `UserDocumentAlreadyAccepted`, 400 `InvalidInput` (D4), `ContractIdMissing` or
-/// `DataMissing`, 404 `ContractNotFound`, 409 `UserDocumentAlreadyExists`, 412 `PreconditionFailed`.
+/// Any error from [`authorise_write`]; 405 `UserDocumentAlreadyAccepted`, 400 `InvalidInput` (D4), `ContractIdMissing`
+/// or `DataMissing`, 404 `ContractNotFound`, 409 `UserDocumentAlreadyExists`, 412 `PreconditionFailed`.
 pub fn put_user_document(tx: &mut Tx, caller: &Caller, request: Request<'_, UserDocumentDraft>) -> Result<Output> {
     authorise_write(tx, caller)?;
     let id = request.param("documentId");
@@ -261,10 +262,11 @@ pub fn put_user_document(tx: &mut Tx, caller: &Caller, request: Request<'_, User
     USER_DOCUMENT.put(tx, caller, id, body.version.as_deref(), &draft.into())
 }
 
-/// `POST /app/contracts/{contractId}/userdocuments/{documentId}`: returns a document as accepted, proposed or draft.
+/// `POST /app/contracts/{contractId}/userdocuments/{documentId}`: returns a user document in its current state:
+/// accepted, proposed or draft.
 ///
 /// # Errors
-/// As [`authorise`]; 404 `UserDocumentNotFound`.
+/// Any error from [`authorise`]; 404 `UserDocumentNotFound`.
 pub fn get_user_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<UserDocument>> {
     authorise(tx, caller)?;
     let id = input.param("documentId");
@@ -278,11 +280,11 @@ pub fn get_user_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<
     Output::of(&UserDocument::Draft(draft))
 }
 
-/// `POST /app/contracts/{contractId}/userdocuments/accepted/{documentId}`: an accepted document of the contract,
-/// wrapped for a clean room that meets its policy.
+/// `POST /app/contracts/{contractId}/userdocuments/accepted/{documentId}`: returns one of the contract's accepted user
+/// documents, wrapped for a clean room that meets the contract's policy.
 ///
 /// # Errors
-/// As for a document of members, with 404 `UserDocumentNotFound`.
+/// The same as for member documents, except that the 404 code is `UserDocumentNotFound`.
 pub fn get_accepted_user_document(
     tx: &mut Tx,
     caller: &Caller,
@@ -298,11 +300,11 @@ pub fn get_accepted_user_document(
     )
 }
 
-/// `GET /app/contracts/{contractId}/userdocuments?labelSelector=a:b,c:d`: the documents of all contracts that have all of
-/// these labels.
+/// `GET /app/contracts/{contractId}/userdocuments?labelSelector=a:b,c:d`: lists the user documents, across all
+/// contracts, that have every label in the selector.
 ///
 /// # Errors
-/// As [`authorise`]; 400 `InvalidParameter`.
+/// Any error from [`authorise`]; 400 `InvalidParameter`.
 pub fn list_user_documents(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<UserDocuments>> {
     authorise(tx, caller)?;
     let selector = input.query.get("labelSelector").map(LabelSelector::parse).transpose()?;
@@ -379,13 +381,13 @@ fn draft(tx: &mut Tx, id: &str) -> Result<Option<DraftedUserDocument>> {
     }))
 }
 
-// Shared by both kinds.
+// Code shared by member documents and user documents.
 
-/// Returns an accepted document, wrapped for a clean room of its contract. There is no release record, since documents are
-/// public in the ledger. `noun` names the document in errors.
+/// Returns an accepted document, wrapped for one of its contract's clean rooms. No key release record is written,
+/// because documents are public in the ledger. `noun` is the word used for the document in error messages.
 ///
 /// # Errors
-/// Those of evidence; 400 `EncryptionMissing`, 404 with `unknown` as code, 400 `ContractIdMismatch`.
+/// Evidence errors; 400 `EncryptionMissing`; 404 with the code `unknown`; 400 `ContractIdMismatch`.
 fn accepted_document<D: Serialize>(
     tx: &mut Tx,
     (caller, input, context): (&Caller, &Input, &AttestedContext),
@@ -413,8 +415,8 @@ fn accepted_document<D: Serialize>(
     release_public(tx, context, &verified, document)
 }
 
-/// Checks the contract and the data of a draft, and returns the id of the contract, which must have a draft. `noun` names the
-/// document in errors.
+/// Validates a document draft's contract ID and data, and returns the contract ID. The contract must have a draft.
+/// `noun` is the word used for the document in error messages.
 ///
 /// # Errors
 /// 400 `ContractIdMissing`, `DataMissing` or `InvalidInput`, 404 `ContractNotFound`.
@@ -434,12 +436,12 @@ fn check_content<'a>(tx: &mut Tx, contract: &'a Sent<String>, data: &Sent, noun:
     Ok(contract)
 }
 
-// Labels of user documents.
+// User document labels.
 
-/// Refuses labels that are not an object of strings, numbers and booleans. Null means no labels.
+/// Checks that `labels` is an object of strings, numbers and booleans, or is null (no labels).
 ///
 /// # Errors
-/// 400 `InvalidInput` that names the label.
+/// 400 `InvalidInput`, identifying the label.
 fn check_labels(labels: &Value) -> Result {
     let Some(labels) = labels.as_object() else {
         return if labels.is_null() {
@@ -457,7 +459,7 @@ fn check_labels(labels: &Value) -> Result {
     }
 }
 
-/// Required labels, as `name:value` separated by commas.
+/// The labels that a document must have, parsed from comma-separated `name:value` pairs.
 struct LabelSelector(Vec<(String, String)>);
 
 impl LabelSelector {

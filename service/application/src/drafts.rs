@@ -1,5 +1,5 @@
-//! Drafts of contracts and documents: several authors edit them until a proposal accepts the content. The draft stays beside
-//! the accepted text.
+//! Drafts of contracts and documents. Several authors can edit a draft until a proposal accepts its content. The draft
+//! remains stored alongside the accepted content.
 
 mod removal;
 
@@ -24,21 +24,21 @@ const PRECONDITION_FAILED: &str = "The operation specified a version that is dif
     server, that is, an optimistic concurrency error. Retry the request after reading the latest version of the resource \
     and updating the version on the request.";
 
-/// A kind of resources with drafts: its tables, and the codes and texts of its errors.
+/// Describes a kind of resource that has drafts: its tables, and its error codes and messages.
 pub(crate) struct DraftKind {
     pub(crate) noun: &'static str,
-    /// Table from id to draft.
+    /// Table that maps an ID to its draft.
     pub(crate) drafts: &'static str,
-    /// Table from id to accepted content.
+    /// Table that maps an ID to its accepted content.
     pub(crate) accepted: &'static str,
-    /// Table with the author of the last draft. The ledger has the author of every draft in the transaction that wrote it
-    /// (D13), so the state need not keep them all.
+    /// Table that holds the author of the most recently written draft. The ledger records each author in the
+    /// transaction that wrote the draft (D13), so the state does not need to keep them all.
     pub(crate) authors: &'static str,
-    /// Code for a change without a version.
+    /// Error code for an update to an existing draft that does not specify a version.
     pub(crate) exists: &'static str,
-    /// Code and text for a change after the acceptance.
+    /// Error code and message for an attempt to change an accepted resource.
     is_accepted: (&'static str, &'static str),
-    /// Code and text for an unknown id.
+    /// Error code and message for an unknown ID.
     pub(crate) unknown: (&'static str, &'static str),
 }
 
@@ -79,10 +79,10 @@ pub(crate) const USER_DOCUMENT: DraftKind = DraftKind {
 };
 
 impl DraftKind {
-    /// Refuses a change after the acceptance.
+    /// Rejects changes to a resource that has already been accepted.
     ///
     /// # Errors
-    /// 405 with the code of the kind.
+    /// 405 with this resource kind's error code.
     pub(crate) fn check_changeable(&self, tx: &mut Tx, id: &str) -> Result {
         let (code, message) = self.is_accepted;
         if tx.has(self.accepted, id.as_bytes()) {
@@ -92,10 +92,10 @@ impl DraftKind {
         }
     }
 
-    /// Writes a draft and its author. Fails unless an existing draft is still at the version `read`.
+    /// Writes a draft and records its author. If a draft already exists, `read` must be its current version.
     ///
     /// # Errors
-    /// 409 with the code of the kind, 412 `PreconditionFailed`.
+    /// 409 with this resource kind's error code; 412 `PreconditionFailed`.
     pub(crate) fn put(
         &self,
         tx: &mut Tx,
@@ -115,21 +115,21 @@ impl DraftKind {
         Ok(Output::empty())
     }
 
-    /// Records who has changed a draft.
+    /// Records the caller as the author of a change to a draft.
     fn note_author(&self, tx: &mut Tx, caller: &Caller, draft: &str) {
         let Principal { id, kind } = caller.principal();
         let author = json!({ "draftId": draft, "id": id, "idType": kind });
         tx.put(self.authors, UNIT_KEY.as_slice(), to_js_text(&author));
     }
 
-    /// Returns the ids of all drafts and accepted resources.
+    /// Returns the IDs of all drafts and accepted resources.
     pub(crate) fn ids(&self, tx: &mut Tx) -> BTreeSet<String> {
         let mut all = ids(tx, self.drafts);
         all.extend(ids(tx, self.accepted));
         all
     }
 
-    /// 404 with the code of the kind.
+    /// Builds the 404 error for this kind of resource.
     pub(crate) fn not_found(&self) -> ApiError {
         ApiError::not_found(self.unknown.0, self.unknown.1)
     }
@@ -166,7 +166,7 @@ pub enum DraftState {
     Accepted,
 }
 
-// `C` has the members that only contracts or only documents have.
+// `C` holds the fields that are specific to contracts or to documents.
 /// A contract or document that the consortium accepts by vote.
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(untagged)]
@@ -237,19 +237,19 @@ pub struct FinalVote {
     vote: Stored<bool>,
 }
 
-/// A kind of resources that the consortium accepts by a proposal.
+/// A kind of resource that the consortium accepts by voting on a proposal.
 pub(crate) struct VotedKind<C> {
     pub(crate) kind: DraftKind,
     pub(crate) action: AcceptAction,
-    /// Returns the members that only this kind has.
+    /// Extracts the fields that are specific to this kind of resource from its record.
     pub(crate) content: fn(&RawObject<'_>) -> C,
 }
 
 impl<C: Serialize> VotedKind<C> {
-    /// Returns the resource as accepted, else as proposed, else as draft.
+    /// Returns the accepted resource if there is one, otherwise the proposed resource, otherwise the draft.
     ///
     /// # Errors
-    /// 404 with the code of the kind.
+    /// 404 with this resource kind's error code.
     pub(crate) fn get(&self, tx: &mut Tx, id: &str) -> Result<Output<Voted<C>>> {
         if let Some(accepted) = self.accepted(tx, id)? {
             return Output::of(&Voted::Accepted(accepted));
@@ -261,7 +261,7 @@ impl<C: Serialize> VotedKind<C> {
         Output::of(&Voted::Draft(draft))
     }
 
-    /// Returns the accepted resource, if it is accepted.
+    /// Returns the accepted resource, or `None` if it has not been accepted.
     ///
     /// # Errors
     /// 500 if the record is invalid.
@@ -309,7 +309,8 @@ impl<C: Serialize> VotedKind<C> {
     }
 }
 
-/// Refuses a version that is not the current one. A number is compared as the text that JavaScript makes of it.
+/// Checks that the version sent by the client, `read`, equals `current`. A numeric version is compared by its
+/// JavaScript string form.
 ///
 /// # Errors
 /// 412 `PreconditionFailed`.
@@ -326,12 +327,12 @@ pub(crate) fn check_version(read: &Value, current: &str) -> Result {
     }
 }
 
-/// Returns the keys of a table.
+/// Returns a table's keys as strings.
 pub(crate) fn ids(tx: &mut Tx, table: &str) -> BTreeSet<String> {
     tx.entries(table).iter().map(|(key, _)| records::lossy(key)).collect()
 }
 
-/// Returns the votes that accepted a resource, in the order of member ids.
+/// Returns the final votes on an accepted resource, sorted by member ID.
 fn final_votes(record: &RawObject<'_>) -> Vec<FinalVote> {
     let votes = record.get("finalVotes").unwrap_or_default();
     let mut votes: Vec<(&String, &Value)> = votes.as_object().into_iter().flatten().collect();

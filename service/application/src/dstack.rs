@@ -1,8 +1,9 @@
-//! Authorization of dstack: a key management service asks before it gives keys to an application, or to another service of its
-//! kind. It has verified the evidence, and the policy of a contract judges the values that it names, as for clean rooms.
+//! Boot authorisation webhook for dstack. A dstack key management service (KMS) calls it before giving keys to an
+//! application or to another KMS. The KMS has already verified the evidence, and the values that it reports are matched
+//! against a contract's policy, as for clean rooms.
 //!
-//! The caller is not authenticated, and is told no more than yes or no with a reason. An answer "yes" needs the consent of the
-//! members at that moment, and is recorded like a consent that a clean room has asked for.
+//! The caller is not authenticated, and learns only whether the boot is allowed, with a reason. Allowing a boot
+//! requires the members' current consent, and is recorded in the same way as a clean room's consent check.
 
 use attestation::{Claims, EvidenceKind};
 use crypto::sha256;
@@ -23,28 +24,30 @@ use crate::{
     terms,
 };
 
-/// Status of firmware without known flaws.
+/// The TCB status of firmware with no known vulnerabilities.
 const UP_TO_DATE: &str = "UpToDate";
 
-/// Platforms for which an empty status counts as current. Nitro Enclaves have none, and earlier releases of dstack send none for the
-/// two others. Policies that were accepted without a status would otherwise admit them no more.
+/// Platforms for which an empty TCB status counts as up to date. Nitro Enclaves have no status, and older versions of
+/// dstack send none for the other two. Without this exception, policies accepted without a status would stop admitting
+/// these platforms.
 const WITHOUT_STATUS: [&str; 3] = ["dstack-amd-sev-snp", "dstack-nitro-enclave", "dstack-aws-nitro-tpm"];
 
-/// Most characters of a value in a refusal.
+/// Maximum number of characters of a request value to quote in a refusal.
 const MAX_SHOWN: usize = 64;
 
-/// What asks for keys.
+/// The kind of dstack component that is booting and requesting keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Booting {
     Application,
     KeyService,
 }
 
-/// The verified values. Bytes are hexadecimal digits, with or without `0x`.
+/// The boot values that the dstack key management service has verified. Byte strings are hex-encoded, with or without a
+/// `0x` prefix.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct BootInfo {
-    /// Absent in requests of earlier releases.
+    /// Absent in requests from older versions of dstack.
     #[serde(default, alias = "attestationMode")]
     tee_variant: String,
     mr_aggregated: String,
@@ -60,25 +63,27 @@ struct BootInfo {
     advisory_ids: Vec<String>,
 }
 
-/// `POST /bootAuth/app`, and the same below `/app/contracts/{contractId}/dstack`: whether an application may have its keys.
+/// `POST /bootAuth/app`, also served under `/app/contracts/{contractId}/dstack`: decides whether a dstack application
+/// may receive its keys.
 ///
 /// # Errors
-/// 400 `InvalidInput` for a malformed request. A refusal is no error.
+/// 400 `InvalidInput` for a malformed request. A refused boot is a normal response, not an error.
 pub fn authorise_application(tx: &mut Tx, _: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
     authorise(tx, input, context, Booting::Application)
 }
 
-/// `POST /bootAuth/kms`, and the same below `/app/contracts/{contractId}/dstack`: whether a key management service may have the
-/// root keys, or go on using its own.
+/// `POST /bootAuth/kms`, also served under `/app/contracts/{contractId}/dstack`: decides whether a dstack key
+/// management service may receive the root keys, or keep using its own.
 ///
 /// # Errors
-/// As [`authorise_application`].
+/// The same as [`authorise_application`].
 pub fn authorise_key_service(tx: &mut Tx, _: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
     authorise(tx, input, context, Booting::KeyService)
 }
 
-/// `GET /` and `GET /app/contracts/{contractId}/dstack`: the metadata that a key management service shows, with the gateway that the
-/// policy of the contract names. There is no blockchain.
+/// `GET /` and `GET /app/contracts/{contractId}/dstack`: returns the metadata that a dstack key management service
+/// displays, including the gateway specified in the contract's policy. The blockchain fields are empty, because there
+/// is no blockchain.
 ///
 /// # Errors
 /// 500 if the policy is invalid.
@@ -101,7 +106,7 @@ fn authorise(tx: &mut Tx, input: &Input, context: &AttestedContext, booting: Boo
     match judged {
         Ok(Ok(outcome)) => Ok(outcome),
         Err(reason) => Ok(refusal(&reason).into()),
-        // The service fails, or is not ready: the client refuses the boot too, and asks again.
+        // The service has failed or is not ready. The dstack client also treats this error as a refusal, and retries.
         Ok(Err(why)) if why.status >= 500 => Err(why.into()),
         Ok(Err(why)) => Ok(refusal(&why.message).into()),
     }
@@ -111,10 +116,11 @@ fn refusal(reason: &str) -> Output {
     Output::json(&json!({ "isAllowed": false, "gatewayAppId": "", "reason": reason }))
 }
 
-/// Returns the contract whose policy admits what boots, for callers that name none. The reason why there is none, or not one.
+/// Finds the contract whose policy admits the booting component, for requests that do not specify a contract. The inner
+/// error explains why there is not exactly one match.
 ///
-/// Every member can make a contract with itself as the only party, and a policy for any program. So only contracts on which all
-/// members have decided count.
+/// Any member can create a contract with itself as the only party and a policy for any software, so only contracts that
+/// all members voted on are considered.
 fn find_contract(tx: &mut Tx, info: &BootInfo, booting: Booting, clock: u64) -> Result<Result<String, String>> {
     let mut found = Vec::new();
     let mut refusal = None;
@@ -150,7 +156,7 @@ fn find_contract(tx: &mut Tx, info: &BootInfo, booting: Booting, clock: u64) -> 
     })
 }
 
-/// Says how a key management service names the contract that it asks.
+/// Returns a hint that explains how to put the contract ID in the key management service's webhook URL.
 fn naming(contract: &str) -> String {
     format!("Specify the contract in the webhook URL: https://NODE/app/contracts/{contract}/dstack.")
 }
@@ -205,7 +211,8 @@ fn judge(
         Booting::Application => ("dstack-app-id", &info.app_id),
         Booting::KeyService => ("dstack-kms-mr-aggregated", &info.mr_aggregated),
     };
-    // An id that the policy does not name is any text of a caller whom nobody knows, who could fill the ledger with others.
+    // Unless the policy constrains the ID, it is arbitrary input from an unauthenticated caller, who could fill the
+    // ledger by varying it.
     let id = if policy.contains_key(claim) {
         plain(id)
     } else {
@@ -222,7 +229,8 @@ fn judge(
     report_consent(tx, context, &verified, item, last_change, output)
 }
 
-/// Claim with the only gateway that an application may use. The members choose it, and no evidence has it.
+/// The policy claim that specifies the only gateway an application may use. The members choose its value, which never
+/// appears in evidence.
 const GATEWAY: &str = "dstack-app-gateway-id";
 
 impl Booting {
@@ -230,7 +238,7 @@ impl Booting {
         EvidenceKind::named(self.name()).ok_or_else(|| ApiError::internal("no evidence kind is defined for dstack"))
     }
 
-    /// Returns the kind in policies, with which the names of its claims begin.
+    /// Returns the policy kind, which is also the prefix of its claim names.
     fn name(self) -> &'static str {
         match self {
             Self::Application => "dstack-app",
@@ -245,8 +253,8 @@ impl Booting {
         }
     }
 
-    /// Says which policy the members have to vote. A key management service also asks about itself, before it gives keys to any
-    /// application.
+    /// Returns a message describing the policy that the members must vote for to allow this boot. A key management
+    /// service also requests authorisation for itself before it gives keys to any application.
     fn wanted_policy(self, info: &BootInfo) -> String {
         let kind = self.name();
         let values = match self {
@@ -269,8 +277,8 @@ impl Booting {
         Ok(self.kind()?.part(&matching::of_contract(tx, contract, clock)?))
     }
 
-    /// Checks that a policy names all software. An application says itself which id it has, so another program could have the keys
-    /// of this id; and a changed system could report any program.
+    /// Checks that the policy pins the whole software stack. An application reports its own ID, so otherwise another
+    /// program could obtain the keys for that ID, and a modified system could report any program.
     fn check_software(self, policy: &Map<String, Value>) -> Result<(), String> {
         let has = |claim: &str| policy.contains_key(claim);
         let (is_named, needed) = match self {
@@ -292,8 +300,8 @@ impl Booting {
 }
 
 impl BootInfo {
-    /// Checks that the policy names the software, and the firmware where the policy says nothing of it: it must be up to date, without
-    /// security advisories.
+    /// Checks that the policy pins the software. Unless the policy says otherwise, the firmware must also be up to date
+    /// and have no security advisories.
     fn check(&self, booting: Booting, policy: &Map<String, Value>) -> Result<(), String> {
         booting.check_software(policy)?;
         let prefix = booting.name();
@@ -316,8 +324,8 @@ impl BootInfo {
         }
     }
 
-    /// Returns the claims that a policy names. Digits are spelled as the policy has them. [`Self::check`] has judged the
-    /// advisories already.
+    /// Returns the boot values for the claims that the policy lists, with hex values spelled as in the policy.
+    /// Advisories have already been checked by [`Self::check`].
     fn claims(&self, booting: Booting, policy: &Map<String, Value>) -> Claims {
         let prefix = booting.name();
         let own = [
@@ -340,7 +348,7 @@ impl BootInfo {
             let spelled = accepted.iter().find(is_same).cloned();
             claims.insert(name, spelled.unwrap_or_else(|| plain(value).into()));
         }
-        // A policy with nothing but the two claims below names nobody, and admits nobody.
+        // A policy that contains only the advisory and gateway claims identifies no software, so it must admit nothing.
         if claims.is_empty() {
             return claims;
         }
@@ -352,12 +360,12 @@ impl BootInfo {
     }
 }
 
-/// Returns the first accepted value of a claim.
+/// Returns the first value that the policy allows for `claim`.
 fn first<'a>(policy: &'a Map<String, Value>, claim: &str) -> Option<&'a Value> {
     policy.get(claim)?.as_array()?.first()
 }
 
-/// Returns a value of the request for a text, which is no longer than a digest.
+/// Sanitises a request value for use in a message, truncating it to the length of a digest.
 fn shown(digits: &str) -> String {
     let shown: String = plain(digits)
         .chars()
@@ -367,7 +375,7 @@ fn shown(digits: &str) -> String {
     if shown.is_empty() { "(none)".to_owned() } else { shown }
 }
 
-/// Returns hexadecimal digits in lower case and without `0x`, as dstack's own webhook compares them.
+/// Converts hex digits to lower case and strips any `0x` prefix, as dstack's own webhook does before comparing them.
 fn plain(digits: &str) -> String {
     let digits = digits.to_ascii_lowercase();
     digits.strip_prefix("0x").map(str::to_owned).unwrap_or(digits)

@@ -1,4 +1,4 @@
-//! Audit events: signed reports of clean rooms about themselves, in the order of the ledger.
+//! Audit events: signed reports that clean rooms make about their own work, in ledger order.
 
 mod encrypted;
 
@@ -27,17 +27,18 @@ use crate::{
 };
 use encrypted::{EventReader, SealingKey, seal, sealing_key};
 
-/// Latest accepted time in milliseconds since 1970: thirteen digits, in the year 2286.
+/// Maximum accepted timestamp, in milliseconds since the Unix epoch. This is the largest 13-digit value, which falls in
+/// the year 2286.
 const MAX_TIMESTAMP: u64 = 9_999_999_999_999;
 
-/// Delegate that may write events.
+/// The delegate whose policy grants permission to write events.
 const WRITER: DelegateName<'_> = DelegateName {
     kind: "events",
     id: "writer",
 };
 
-/// `GET /app/contracts/{contractId}/events?id=&scope=[&from_seqno=][&to_seqno=][&max_seqno_per_page=]`: the last event of an
-/// id, or all of a range, oldest first.
+/// `GET /app/contracts/{contractId}/events?id=&scope=[&from_seqno=][&to_seqno=][&max_seqno_per_page=]`: returns the
+/// latest event with the given ID or, if a range is given, all of its events in that range, oldest first.
 pub const HISTORY: HistoryEndpoint = HistoryEndpoint {
     location,
     respond,
@@ -69,27 +70,27 @@ pub struct Event<'a> {
     pub data: Option<Cow<'a, RawValue>>,
 }
 
-/// A time as `YYYY-MM-DDTHH:MM:SS.mmmZ`.
+/// A timestamp formatted as `YYYY-MM-DDTHH:MM:SS.mmmZ`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct IsoTime([u8; 24]);
 
-/// An event in its table. Its data are copied to responses unchanged.
+/// An event as stored in its table. The data is copied into responses verbatim.
 #[derive(Deserialize)]
 struct StoredEvent<'a> {
     #[serde(borrow)]
     timestamp: Cow<'a, str>,
     #[serde(borrow, default, deserialize_with = "present")]
     data: Option<&'a RawValue>,
-    /// Encrypted data.
+    /// The event data, if it is stored encrypted.
     sealed: Option<String>,
 }
 
-/// Reads a field that can be `null`.
+/// Deserialises a field to `Some` even if it is `null`, to distinguish that from a missing field.
 fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<&'de RawValue>, D::Error> {
     Deserialize::deserialize(deserializer).map(Some)
 }
 
-/// Field of encrypted data.
+/// Name of the JSON field that holds encrypted event data.
 const SEALED: &str = "sealed";
 
 /// A new event. The caller authenticates either with evidence, as in other signed requests, or with a token that
@@ -120,11 +121,12 @@ pub struct RecordedEvent {
     pub transaction_id: Option<String>,
 }
 
-/// `POST /app/contracts/{contractId}/events?id=&scope=`: records an event as [`put_event`], and tells whether an earlier attempt of
-/// the request has done so. Earlier versions of the service do not recognise these, and refuse this method.
+/// `POST /app/contracts/{contractId}/events?id=&scope=`: records an event like [`put_event`], and reports whether a
+/// previous attempt of the request already recorded it. Older versions of the service do not detect retries, and reject
+/// this method.
 ///
 /// # Errors
-/// As [`put_event`].
+/// The same as [`put_event`].
 pub fn post_event(
     tx: &mut Tx,
     caller: &Caller,
@@ -136,12 +138,13 @@ pub fn post_event(
     Ok(Output::of(&RecordedEvent { transaction_id })?.into())
 }
 
-/// `PUT /app/contracts/{contractId}/events?id=&scope=`: records an event of a clean room that meets the policy of the contract
-/// or that of the delegate `events/writer`, either with evidence that binds the signing key of the event, or with a token whose
-/// claims meet the policy. Events are accepted without consent to the execution too, so that the audit trail is complete.
+/// `PUT /app/contracts/{contractId}/events?id=&scope=`: records an event from a clean room that meets the contract's
+/// policy or the policy of the `events/writer` delegate. The clean room presents either evidence that binds the event's
+/// signing key, or a token whose claims meet the policy. Events are accepted even without consent to execute the
+/// contract, so that the audit trail is complete.
 ///
 /// # Errors
-/// Those of evidence and of the signature; 400 `SignatureMissing`, `TimestampMissing`, `TimestampInvalid` (D21),
+/// Evidence and signature errors; 400 `SignatureMissing`, `TimestampMissing`, `TimestampInvalid` (D21),
 /// `TimestampTooLarge`, `VerifyJwtAttestationFailed`.
 pub fn put_event(
     tx: &mut Tx,
@@ -153,7 +156,8 @@ pub fn put_event(
     Ok(Output::no_content().into())
 }
 
-/// Records an event, unless an earlier attempt of the request has done so: then returns the transaction of that.
+/// Records an event. If a previous attempt of the request already recorded it, returns the ID of that transaction
+/// instead.
 fn record(
     tx: &mut Tx,
     caller: &Caller,
@@ -202,8 +206,8 @@ fn record(
     Ok(None)
 }
 
-/// Returns what identifies an event when it is repeated. The ledger has it, and a program can choose an id that others guess, so of
-/// encrypted data it tells nothing without their key.
+/// Returns the digest used to recognise a retried event. The digest appears in the ledger and a workload can choose a
+/// guessable request ID, so for encrypted events it is keyed with the sealing key to avoid revealing the data.
 fn request_digest(place: [&[u8]; 3], data: &Value, sealing: Option<&SealingKey>) -> String {
     let [id, table, key] = place.map(sha256);
     let data = sha256(to_js_text(data).as_bytes());
@@ -211,7 +215,8 @@ fn request_digest(place: [&[u8]; 3], data: &Value, sealing: Option<&SealingKey>)
     hex::encode(hmac_sha256(secret, &[id, table, key, data].concat()))
 }
 
-/// Returns table and key of the events of an id. Events with a scope have a separate table, so that keys cannot collide (D9).
+/// Returns the table and key under which the requested events are stored. Scoped events use a separate table, so that
+/// keys cannot collide (D9).
 fn location(input: &Input) -> (String, Vec<u8>) {
     let contract = input.param("contractId");
     let id = id(input);
@@ -226,10 +231,10 @@ fn location(input: &Input) -> (String, Vec<u8>) {
     }
 }
 
-/// Returns the last event, or a page of a range.
+/// Returns the latest event or, if the query specifies a range, a page of events.
 ///
 /// # Errors
-/// As [`authorise`]; 400 `InvalidQueryParameterValue` that names the parameter; an error of the ledger.
+/// Any error from [`authorise`]; 400 `InvalidQueryParameterValue`, identifying the parameter; a ledger error.
 fn respond(tx: &mut Tx, caller: &Caller, input: &Input, writes: &dyn WriteHistory) -> Result<Output, HistoryError> {
     authorise(tx, caller)?;
     let reader = EventReader::new(tx, caller, input)?;
@@ -266,7 +271,7 @@ fn entry(tx: &mut Tx, caller: &Caller, input: &Input, write: &Write) -> Result<V
     Ok(json!(EventReader::new(tx, caller, input)?.event(write)?))
 }
 
-/// Returns the parameter `id`, by default the id of the contract. A parameter without `=` is ignored.
+/// Returns the `id` query parameter, which defaults to the contract ID. A parameter without `=` is ignored.
 fn id(input: &Input) -> &str {
     input.query.get("id").unwrap_or_else(|| input.param("contractId"))
 }
@@ -287,14 +292,14 @@ fn parse_timestamp(value: &Value) -> Result<u64> {
 }
 
 impl IsoTime {
-    /// Converts the text of a number of milliseconds since 1970.
+    /// Parses a decimal number of milliseconds since the Unix epoch.
     fn from_millis(millis: &str) -> Option<Self> {
         let millis = millis.parse::<i64>().ok()?;
         let time = OffsetDateTime::from_unix_timestamp(millis.div_euclid(1000)).ok()?;
         let (year, month, day) = time.to_calendar_date();
         let (hour, minute, second) = time.to_hms();
         let mut text = *b"0000-00-00T00:00:00.000Z";
-        // With `format!`, this took a tenth of the processor time of a page.
+        // Write the digits by hand, because `format!` accounts for a tenth of the CPU time needed to serve a page.
         for (number, digits) in [
             (u32::try_from(year).ok()?, 0..4),
             (u8::from(month).into(), 5..7),
@@ -324,7 +329,7 @@ impl Serialize for IsoTime {
     }
 }
 
-/// Verifies that the claims of the caller's token meet a policy. The user need not be registered.
+/// Verifies that the claims in the caller's token meet a policy. The user does not have to be registered.
 fn verify_token(tx: &mut Tx, caller: &Caller, contract: &str, clock: u64) -> Result {
     let claims: Claims = caller.token.iter().flat_map(|token| token.payload.clone()).collect();
     let policy = find_match(tx, contract, Some(WRITER), (Kind::Jwt.into(), &claims), clock)?;

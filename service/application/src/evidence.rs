@@ -1,7 +1,9 @@
-//! Evidence of clean rooms: what the processor has signed. The public records of releases and charges have only its digest.
+//! Storage of clean room evidence, that is, the hardware-signed attestation reports. The public key release and charge
+//! records contain only a digest of the evidence.
 //!
-//! The parties of a contract read it, and can hand it to an auditor. It is never public: a release asks for no proof of possession, so
-//! anybody with the evidence could repeat requests of the clean room and use up limits; and it names machines and their firmware.
+//! A contract's parties can read the evidence and pass it to an auditor, but it is never public. A key release requires
+//! no proof of possession, so anyone with the evidence could replay the clean room's requests and exhaust its limits.
+//! Evidence also identifies machines and their firmware.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -20,16 +22,18 @@ use crate::{
     terms::{self, deciders},
 };
 
-/// Member of evidence that has what the processor has signed. It differs for each clean room; certificates are often the same.
+/// The evidence field that holds the hardware-signed report. The report differs for each clean room, whereas the
+/// certificates in the other fields are often identical.
 const SIGNED: &str = "evidence";
 
-/// Shortest part that is kept once for all evidence of a contract.
+/// Minimum size, in bytes, at which a part of the evidence is deduplicated across a contract's evidence records.
 const MIN_PART_BYTES: usize = 1024;
 
-/// Parts that are kept once. Of more, each record has its own.
+/// Maximum number of deduplicated parts per contract. Further parts are stored inline in each record.
 const MAX_PARTS: usize = 256;
 
-/// Most records of a contract, and their size. The earliest are removed first; a party that exports them regularly has all.
+/// Maximum number of evidence records per contract. When this limit or the size limit is exceeded, the oldest records
+/// are evicted, so a party that needs all evidence must export it regularly.
 const MAX_KEPT: usize = 1000;
 const MAX_KEPT_BYTES: usize = 4 << 20;
 
@@ -39,7 +43,7 @@ pub struct EvidenceDigest {
     digest: String,
 }
 
-/// A stored record. Parts that others have as well are in a table of their own, by their digests.
+/// Stored evidence. Parts shared with other records are in a separate table, and are referenced by digest.
 #[derive(Debug, Serialize, Deserialize)]
 struct Record {
     kind: String,
@@ -48,14 +52,15 @@ struct Record {
     parts: BTreeMap<String, String>,
 }
 
-/// The order in which records were added.
+/// An entry in the queue that tracks the insertion order and size of evidence records for eviction.
 #[derive(Debug, Serialize, Deserialize)]
 struct Place {
     digest: String,
     bytes: usize,
 }
 
-/// Keeps the evidence of a clean room that gets something of a contract, unless it is known. `digest` is that of the public record.
+/// Stores the evidence of a clean room that receives something under a contract, unless it is already stored. `digest`
+/// is the evidence digest in the public record.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -64,7 +69,8 @@ pub(crate) fn keep(tx: &mut Tx, contract: &str, digest: &Digest, caches: &Caches
     if tx.has(&table, digest) {
         return Ok(());
     }
-    // Another node may have verified it. Then its next request, or that of the next session, is here.
+    // The evidence is not cached if another node verified it. In that case it is stored on a later request or session
+    // that this node verifies.
     let Some(evidence) = caches.documents.get(digest) else {
         return Ok(());
     };
@@ -83,7 +89,7 @@ pub(crate) fn keep(tx: &mut Tx, contract: &str, digest: &Digest, caches: &Caches
     Ok(())
 }
 
-/// Moves long parts to their table, and returns their digests by the names of the members.
+/// Moves large evidence fields to the table of shared parts, and returns their digests keyed by field name.
 fn store_parts(tx: &mut Tx, contract: &str, members: &mut Map<String, Value>) -> BTreeMap<String, String> {
     let table = parts_table(contract);
     let mut known = tx.entries(&table).len();
@@ -105,7 +111,7 @@ fn store_parts(tx: &mut Tx, contract: &str, members: &mut Map<String, Value>) ->
     parts
 }
 
-/// Adds a record to the order, and removes the earliest ones if there are too many.
+/// Appends a record to the eviction queue, and evicts the oldest records while the limits are exceeded.
 fn note(tx: &mut Tx, contract: &str, digest: &Digest, bytes: usize) -> Result {
     let order = order_table(contract);
     let mut places = Vec::new();
@@ -138,10 +144,11 @@ fn note(tx: &mut Tx, contract: &str, digest: &Digest, bytes: usize) -> Result {
     Ok(())
 }
 
-/// `GET /app/contracts/{contractId}/evidence`: the digests of the evidence that is kept, for the parties of the contract.
+/// `GET /app/contracts/{contractId}/evidence`: lists the digests of the stored evidence. Only the contract's parties
+/// can call it.
 ///
 /// # Errors
-/// As [`authorise`]; 403 `NotParty`.
+/// Any error from [`authorise`]; 403 `NotParty`.
 pub fn list_evidence(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<List<EvidenceDigest>>> {
     let contract = input.param("contractId");
     require_party(tx, caller, contract)?;
@@ -154,10 +161,11 @@ pub fn list_evidence(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outp
     })
 }
 
-/// `GET /app/contracts/{contractId}/evidence/{digest}`: evidence of a clean room, for the parties of the contract.
+/// `GET /app/contracts/{contractId}/evidence/{digest}`: returns a clean room's evidence. Only the contract's parties
+/// can call it.
 ///
 /// # Errors
-/// As [`authorise`]; 403 `NotParty`; 404 `EvidenceNotFound`; 500 if a record is invalid.
+/// Any error from [`authorise`]; 403 `NotParty`; 404 `EvidenceNotFound`; 500 if a record is invalid.
 pub fn get_evidence(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Evidence>> {
     let contract = input.param("contractId");
     require_party(tx, caller, contract)?;

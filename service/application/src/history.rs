@@ -1,4 +1,4 @@
-//! History of one key of a public table: its committed writes, page by page (D22).
+//! Paginated history of the committed writes to one key of a public table (D22).
 
 mod authors;
 
@@ -14,21 +14,21 @@ use serde_json::{Map, Value};
 
 use crate::records::{self, add_some};
 
-/// Most writes on a page, even if a request allows more.
+/// Maximum number of writes per page, even if the request allows more.
 const MAX_PER_PAGE: usize = 2000;
 
-/// Default for the number of seqnos that a page covers.
+/// Default number of sequence numbers that a page covers.
 const DEFAULT_PER_PAGE: u64 = 2000;
 
-/// An endpoint for the history of a key, which can be read page by page or followed.
+/// An endpoint that serves a key's write history, which clients can page through or follow as it grows.
 pub struct HistoryEndpoint {
     /// Returns the table and the key that a request refers to.
     pub location: fn(&Input) -> (String, Vec<u8>),
-    /// Responds with writes of that key. `input.committed` is the last committed transaction.
+    /// Responds with the writes to the key returned by `location`. `input.committed` is the last committed transaction.
     pub respond: fn(&mut Tx, &Caller, &Input, &dyn WriteHistory) -> Result<Output, HistoryError>,
-    /// Converts a write to an entry of the response, as the caller may read it.
+    /// Converts a write to a response entry, showing only what the caller may read.
     pub entry: fn(&mut Tx, &Caller, &Input, &Write) -> Result<Value>,
-    /// Describes the response, a [`HistoryPage`].
+    /// Returns the schema of the response body, a [`HistoryPage`].
     pub body: fn(&mut SchemaGenerator) -> Option<Schema>,
 }
 
@@ -43,119 +43,120 @@ pub struct HistoryPage<T> {
     pub next_link: Option<String>,
 }
 
-/// Answers from the state and from any committed transactions.
+/// A request handler that can read both the current state and any committed transaction.
 pub type LedgerHandler =
     &'static (dyn Fn(&mut Tx, &Caller, &Input, &dyn LedgerHistory) -> Result<Output, HistoryError> + Send + Sync);
 
-/// As [`LedgerHandler`], with a `T`.
+/// A [`LedgerHandler`] function whose response body has the type `T`.
 pub type LedgerAnswers<T> = fn(&mut Tx, &Caller, &Input, &dyn LedgerHistory) -> Result<Output<T>, HistoryError>;
 
-/// A committed write.
+/// A committed write to one key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Write {
-    /// View of the transaction.
+    /// The view of the transaction that made the write.
     pub view: u64,
-    /// Seqno of the transaction.
+    /// The sequence number of the transaction that made the write.
     pub seqno: u64,
-    /// The written value; empty for a removal.
+    /// The written value, or empty if the key was removed.
     pub value: Bytes,
-    /// Time of the transaction; see [`Transaction::time`].
+    /// The transaction's time. See [`Transaction::time`].
     pub time: Option<i64>,
-    /// The ledger entry of the transaction.
+    /// The transaction's encoded ledger entry.
     pub entry: Bytes,
 }
 
 /// A committed transaction.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Transaction {
-    /// Transaction id.
+    /// The transaction's ID (view and sequence number).
     pub tx_id: TxId,
-    /// Time of the signature that covers the transaction, in seconds since 1970, by the clock of the node; `None` if it is
-    /// unknown.
+    /// Time of the ledger signature that covers the transaction, in seconds since the Unix epoch by the node's clock.
+    /// `None` if it is unknown.
     pub time: Option<i64>,
     /// Writes to public tables.
     pub writes: WriteSet,
 }
 
-/// Search for transactions by the keys that they write.
+/// A search for transactions by the keys that they write.
 pub struct Search<'a> {
-    /// Last seqno.
+    /// The highest sequence number to include.
     pub to: u64,
-    /// Earliest time, in seconds since 1970.
+    /// The earliest time to include, in seconds since the Unix epoch.
     pub since: Option<i64>,
-    /// Maximum number of transactions.
+    /// Maximum number of transactions to return.
     pub at_most: usize,
-    /// Returns the selected keys of a table.
+    /// Given a table name, returns the keys to search for in that table.
     pub keys: &'a (dyn Fn(&str) -> Keys<'a> + Sync),
 }
 
-/// Lookup of committed transactions.
+/// Read access to the committed transactions in the ledger.
 pub trait LedgerHistory {
-    /// Returns the time of a transaction; `None` if it is unknown or not indexed yet.
+    /// Returns a transaction's time, or `None` if it is unknown or not yet indexed.
     fn time(&self, seqno: u64) -> Option<i64>;
 
-    /// Returns transactions in the given order: at least one, and fewer than all if they are large.
+    /// Reads the transactions at `seqnos`, in the given order. Returns at least one, but may return fewer than
+    /// requested if they are large.
     ///
     /// # Errors
-    /// If they cannot be read.
+    /// If the transactions cannot be read.
     fn transactions(&self, seqnos: &[u64]) -> Result<Vec<Transaction>, HistoryError>;
 
-    /// Returns the selected transactions, newest first, and the seqno of the next one: at least one transaction, unless
-    /// there is none, and fewer than `at_most` if they are large.
+    /// Returns the matching transactions, newest first, and the sequence number of the next match. Returns at least one
+    /// transaction if any match, but may return fewer than `at_most` if they are large.
     ///
     /// # Errors
-    /// If they cannot be read.
+    /// If the transactions cannot be read.
     fn search(&self, search: &Search<'_>) -> Result<(Vec<Transaction>, Option<u64>), HistoryError>;
 }
 
-/// Committed writes of one key, oldest first.
+/// A page of committed writes to one key, oldest first.
 #[derive(Debug, Clone, Default)]
 pub struct Page {
-    /// At least one write, unless the range has none.
+    /// The writes on this page. Empty only if the range contains no writes.
     pub writes: Vec<Write>,
-    /// Seqno of the first write in the range that did not fit.
+    /// Sequence number of the first write in the range that did not fit on this page.
     pub next: Option<u64>,
 }
 
-/// Why the history of a key cannot be returned.
+/// An error from reading a key's history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum HistoryError {
     /// The request is refused, or the ledger cannot be read.
     Refused(ApiError),
     /// The ledger is still being indexed.
     NotIndexed {
-        /// Indexed transactions.
+        /// Number of transactions indexed so far.
         done: u64,
-        /// All transactions to index.
+        /// Total number of transactions to index.
         total: u64,
     },
 }
 
-/// Lookup of the committed writes of one key.
+/// Read access to the committed writes to one key.
 pub trait WriteHistory {
-    /// Returns the seqno of the last write.
+    /// Returns the sequence number of the last write to the key.
     ///
     /// # Errors
     /// If the lookup fails.
     fn last(&self) -> Result<Option<u64>, HistoryError>;
 
-    /// Returns the seqno of the first write between two seqnos, both included.
+    /// Returns the sequence number of the first write in `from..=to`.
     ///
     /// # Errors
     /// If the lookup fails.
     fn first(&self, from: u64, to: u64) -> Result<Option<u64>, HistoryError>;
 
-    /// Returns the writes between two seqnos, both included: `at_most` of them, fewer if they are large.
+    /// Returns up to `at_most` writes in `from..=to`, or fewer if they are large.
     ///
     /// # Errors
-    /// If they cannot be read.
+    /// If the writes cannot be read.
     fn page(&self, from: u64, to: u64, at_most: usize) -> Result<Page, HistoryError>;
 }
 
-/// Responds with a page of the requested range, `{value, nextLink?}`; see [`read_page`].
+/// Responds with a page of the requested range as `{value, nextLink?}`. See [`read_page`].
 ///
 /// # Errors
-/// As [`read_page`], and those of `entry`.
+/// Any error from [`read_page`] or from `entry`.
 pub(crate) fn respond_page(
     input: &Input,
     writes: &dyn WriteHistory,
@@ -171,13 +172,14 @@ pub(crate) fn respond_page(
     Ok(Output::json(&Value::Object(body)))
 }
 
-/// Returns a page of the requested range, without removals.
+/// Returns a page of the writes in the requested range, omitting removals.
 ///
-/// A page covers at most the requested number of seqnos, counted from the first write in the range, so a page is empty only if
-/// the range is (D22). The link leads to `path`, with the parameters `more` after those of the range.
+/// A page covers at most the requested number of sequence numbers, counted from the first write in the range, so a page
+/// is empty only if the range is empty (D22). The link to the next page consists of `path`, the range parameters and
+/// then the extra parameters in `more`.
 ///
 /// # Errors
-/// 400 `InvalidQueryParameterValue` that names the parameter (D4); an error of the ledger.
+/// 400 `InvalidQueryParameterValue`, identifying the parameter (D4); a ledger error.
 pub(crate) fn read_page(
     input: &Input,
     writes: &dyn WriteHistory,
@@ -193,7 +195,8 @@ pub(crate) fn read_page(
     })
 }
 
-/// Returns a record with the transaction that wrote it, as an entry of a page.
+/// Converts a write to a page entry: the record's fields, plus the sequence number and ID of the transaction that wrote
+/// it.
 pub(crate) fn recorded(table: &str, write: &Write) -> Result<Value> {
     let transaction = format!("{}.{}", write.view, write.seqno);
     let mut entry = Map::from_iter([("seqno".to_owned(), write.seqno.into())]);
@@ -220,7 +223,8 @@ fn read(writes: &dyn WriteHistory, range: &Range) -> Result<Page, HistoryError> 
     })
 }
 
-/// Percent-encodes a part of a link, except unreserved characters. `%` is kept: path parameters are still encoded.
+/// Percent-encodes all but the unreserved characters of a URL component. `%` is left as it is, because path parameters
+/// are already encoded.
 pub(crate) fn encode(part: &str) -> String {
     let mut out = String::with_capacity(part.len());
     for byte in part.bytes() {
@@ -238,26 +242,26 @@ impl From<ApiError> for HistoryError {
     }
 }
 
-/// Parses a record of an earlier transaction; an invalid one is `null`.
+/// Parses a JSON record from a past transaction, returning `null` if it is invalid.
 pub(crate) fn parsed(record: &[u8]) -> Value {
     serde_json::from_slice(record).unwrap_or_default()
 }
 
-// Ranges of a request.
+// Parsing the requested range.
 
-/// The seqnos that a request selects.
+/// The range of sequence numbers that a request selects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Range {
     from: u64,
-    /// Inclusive.
+    /// The last sequence number in the range, inclusive.
     to: u64,
-    /// Requested number of seqnos for each page.
+    /// The requested number of sequence numbers per page.
     per_page: Option<u64>,
 }
 
 impl Range {
-    /// Parses the query parameters. By default the range ends with the last write of the key, or with the last committed
-    /// transaction if the key was never written.
+    /// Parses the range from the query parameters. By default, the range ends at the key's last write, or at the last
+    /// committed transaction if the key was never written.
     fn parse(query: &Query, last_write: Option<u64>, committed: u64) -> Result<Self> {
         let from = parameter(query, "from_seqno")?.unwrap_or(1);
         let to = parameter(query, "to_seqno")?.unwrap_or(last_write.unwrap_or(committed));
@@ -278,13 +282,13 @@ impl Range {
         Ok(Self { from, to, per_page })
     }
 
-    /// Returns the last seqno of the page that begins at `begin`.
+    /// Returns the last sequence number of the page that starts at `begin`.
     fn page_end(&self, begin: u64) -> u64 {
         let length = self.per_page.unwrap_or(DEFAULT_PER_PAGE);
         begin.saturating_add(length - 1).min(self.to)
     }
 
-    /// Returns the query of the page that begins at `from`, with all parameters of this request.
+    /// Returns the query string for the page that starts at `from`, keeping this request's other range parameters.
     fn next_query(&self, from: u64) -> String {
         let per_page = self
             .per_page
@@ -294,19 +298,19 @@ impl Range {
     }
 }
 
-/// Refuses a query parameter.
+/// Builds a 400 `InvalidQueryParameterValue` error.
 pub(crate) fn wrong(message: &str) -> ApiError {
     ApiError::bad_request("InvalidQueryParameterValue", message)
 }
 
-/// Returns a number in the query; `None` if it is absent or empty.
+/// Parses a numeric query parameter. Returns `None` if it is absent or empty.
 pub(crate) fn number<T: FromStr>(input: &Input, name: &str) -> Result<Option<T>> {
     let text = input.query.get(name).filter(|text| !text.is_empty());
     let parsed = text.map(|text| text.parse().map_err(|_| wrong(&format!("{name} is not an integer"))));
     parsed.transpose()
 }
 
-/// Returns the `limit` in the query, from 1 to `most`.
+/// Parses the `limit` query parameter, which must be between 1 and `most`.
 pub(crate) fn page_size(input: &Input, default: usize, most: usize) -> Result<usize> {
     let limit = number(input, "limit")?.unwrap_or(default);
     if !(1..=most).contains(&limit) {
@@ -315,7 +319,8 @@ pub(crate) fn page_size(input: &Input, default: usize, most: usize) -> Result<us
     Ok(limit)
 }
 
-/// Parses a number like `parseInt` of JavaScript, which ignores text after the digits. An empty value counts as absent.
+/// Parses a numeric query parameter like JavaScript's `parseInt`, which ignores anything after the digits. An empty
+/// value counts as absent.
 fn parameter(query: &Query, name: &str) -> Result<Option<u64>> {
     let Some(text) = query.get(name).map(str::trim_start).filter(|text| !text.is_empty()) else {
         return Ok(None);

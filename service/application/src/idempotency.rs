@@ -1,5 +1,5 @@
-//! Requests that clean rooms repeat, because an answer was lost or a program has started again. What they ask for is counted or
-//! recorded once, for a bounded time.
+//! Deduplication of requests that clean rooms retry after a lost response or a workload restart. Within a bounded time
+//! window, a retried request is counted or recorded only once.
 
 use handler::{Result, to_js_text};
 use kv::{Tx, TxId};
@@ -11,30 +11,33 @@ use crate::{
     uptime::Instant,
 };
 
-/// Last reports of each kind, so that none is recorded twice: consents that were reported to clean rooms, and events that these have
-/// reported. The name is from the time when there were only consents.
+/// Table of the most recent reports, used to avoid recording any of them twice. It covers both the consent statuses
+/// reported to clean rooms and, despite its name, the events that clean rooms report.
 pub(crate) const LAST_REPORTS: &str = "public:cgs.last_consents";
 
-/// Seconds for which a request can be repeated. A certificate, for example, is issued anew each time.
+/// How long a request can be retried without counting again, in seconds. The window is limited because a retry can have
+/// a new effect, such as issuing another certificate.
 const REPEATABLE_SECONDS: i64 = 600;
 
-/// What a repeated request must not do again.
+/// The side effect that a retried request must not repeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// Counts a release under the limits of the contract.
+    /// Counting a key release towards the contract's limits.
     Release,
-    /// Charges budgets.
+    /// Charging budgets.
     Charge,
-    /// Records an event.
+    /// Recording an event.
     Event,
 }
 
 impl Effect {
-    /// Returns table and key of the slot of a request. Their number is limited, so of two requests in one slot the earlier one is
-    /// forgotten, and would have its effect again. Releases have 256 for each contract. Charges and events have 4096, since many
-    /// programs spend one budget, and what is charged or recorded twice stays so.
+    /// Returns the table and key of the slot that remembers a request.
+    ///
+    /// The number of slots is limited. If two requests collide, the first is forgotten and a retry of it would take
+    /// effect again. Each contract has 256 slots for key releases. Charges and events have 4096, because many workloads
+    /// share one budget, and a duplicate charge or event cannot be undone.
     fn slot(self, contract: &str, request: &str) -> (&'static str, Vec<u8>) {
-        // The keys of limits and sums in the same table are JSON arrays, so they differ.
+        // Limits and budget totals share this table, but their keys are JSON arrays and cannot collide with these keys.
         let (table, name, digits) = match self {
             Self::Release => (BUDGETS, "request", 2),
             Self::Charge => (BUDGETS, "charge", 3),
@@ -45,7 +48,8 @@ impl Effect {
     }
 }
 
-/// Returns the transaction in which a request had its effect a short time ago. `request` is the digest that identifies it.
+/// Returns the transaction in which the same request took effect, if that was within the retry window. `request` is the
+/// digest that identifies the request.
 ///
 /// # Errors
 /// 500 if the record is invalid.
@@ -71,7 +75,7 @@ pub(crate) fn find_earlier(
     }
 }
 
-/// Remembers a request that has its effect in this transaction.
+/// Records that a request takes effect in this transaction, so that a retry can be recognised.
 pub(crate) fn remember(tx: &mut Tx, effect: Effect, contract: &str, request: &str, now: &Instant) {
     let (table, slot) = effect.slot(contract, request);
     let mut record = Map::from_iter([

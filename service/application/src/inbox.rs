@@ -1,4 +1,4 @@
-//! The inbox of a caller: what awaits its decision.
+//! A caller's inbox: the items that await its decision.
 
 mod upkeep;
 
@@ -20,10 +20,10 @@ use crate::{
     unconfirmed_members, user_proposals,
 };
 
-/// Most actions of a proposal in an item.
+/// Maximum number of a proposal's actions to include in an inbox item.
 const MAX_ACTIONS: usize = 4;
 
-/// Arguments that name the subject of an action.
+/// The action arguments that identify what an action applies to.
 const SUBJECTS: [&str; 4] = ["contractId", "documentId", "member_id", "option"];
 
 /// Decisions that are waiting for the caller.
@@ -92,13 +92,19 @@ pub struct InboxAction {
     pub args: Map<String, Value>,
 }
 
-/// `GET /app/inbox`: what awaits the caller. Items are its membership, a restart of the service to confirm, budgets with its data that
-/// are nearly spent, limits of releases that are nearly used up, releases of software that clean rooms run since a short time, open
-/// proposals that need its vote under the shipped constitution, user documents that it approves, and results of clean rooms that it
-/// reviews or receives.
+/// `GET /app/inbox`: lists the items that need the caller's attention:
+///
+/// - its own membership, if it has not been activated;
+/// - a service restart to confirm;
+/// - nearly exhausted budgets that protect its data;
+/// - nearly exhausted key release limits;
+/// - software versions that clean rooms have recently started to run;
+/// - open proposals that need its vote under the default constitution;
+/// - user documents for which it is an approver;
+/// - clean room results that it reviews or receives.
 ///
 /// # Errors
-/// As [`authorise`].
+/// Any error from [`authorise`].
 pub fn get_inbox(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Inbox>> {
     authorise(tx, caller)?;
     let me = caller.principal();
@@ -115,14 +121,15 @@ pub fn get_inbox(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<I
     Ok(Output::with_json(to_js_text(&json!({ "value": items }))))
 }
 
-/// Returns the membership that a member has not activated; or the restart that it has not confirmed, and the proposals that need its
-/// vote. `clock` is that of the node, in milliseconds since 1970.
+/// Returns a member's inbox items. A member that is not yet Active gets only a reminder to activate. Otherwise the
+/// items include an unconfirmed restart and the proposals that need its vote. `clock` is the node's clock, in
+/// milliseconds since the Unix epoch.
 fn of_member(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>> {
     let info = records::get(tx, MEMBERS_INFO, me.as_bytes())?.unwrap_or_default();
     if info.get("status").is_some_and(|status| status == "Accepted") {
         return Ok(vec![json!({ "kind": "membership", "id": me })]);
     }
-    // Operators can have a share without a vote.
+    // Operators cannot vote but can hold a recovery share, so they may have a recovery drill due.
     let is_due = rehearsals::is_due(tx, me, terms::of_clock(clock).0)?;
     let rehearsal = is_due.then(|| json!({ "kind": "rehearsal", "id": me }));
     if !is_counted(tx, me)? {
@@ -133,7 +140,8 @@ fn of_member(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>> {
     items.extend(removals(tx, me)?);
     items.extend(spare_key(tx, me, clock)?);
     items.extend(upkeep::of_member(tx, me, clock)?);
-    // One signature confirms the recovery for all contracts.
+    // One signature confirms the recovery for all contracts, so omit the per-contract items if there is already a
+    // general one.
     let is_absent = items.iter().any(|item| {
         item.get("kind")
             .is_some_and(|kind| kind == "recovery" || kind == "rollback")
@@ -173,7 +181,7 @@ fn of_member(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>> {
     Ok(items)
 }
 
-/// Returns a limit under which clean rooms soon get nothing more.
+/// Builds the inbox item for a key release limit that is nearly used up.
 fn low_limit(low: LowLimit) -> Value {
     let released = low.limit.kind.name();
     json!({
@@ -187,14 +195,15 @@ fn low_limit(low: LowLimit) -> Value {
     })
 }
 
-/// Returns the last restart of the service if the signature of a counted member is missing.
+/// Returns an inbox item for the last service restart if the voting member `me` has not signed its confirmation.
 fn restart(tx: &mut Tx, me: &str) -> Result<Option<Value>> {
     let row = records::get(tx, RESUME_WITNESSES, me.as_bytes())?.filter(|row| row.get("request").is_none());
     let counter = row.as_ref().and_then(|row| row.get("counter"));
     Ok(counter.map(|counter| json!({ "kind": "resume", "id": counter.to_string() })))
 }
 
-/// Returns the members whom all others have decided to remove, and who can still end that.
+/// Returns an inbox item for each member that all the others have voted to remove, while that member can still cancel
+/// the removal.
 fn removals(tx: &mut Tx, me: &str) -> Result<Vec<Value>> {
     let mut items = Vec::new();
     for (proposal, wait) in unconfirmed_members::pending_removals(tx)? {
@@ -206,7 +215,8 @@ fn removals(tx: &mut Tx, me: &str) -> Result<Vec<Value>> {
     Ok(items)
 }
 
-/// Returns the spare key that is to take the place of the caller's, which the everyday key has declared lost.
+/// Returns an inbox item if the caller's spare key is about to be replaced, after it was declared lost with the signing
+/// key.
 fn spare_key(tx: &mut Tx, me: &str, clock: u64) -> Result<Option<Value>> {
     let Some(record) = records::get(tx, MEMBER_KEYS, me.as_bytes())? else {
         return Ok(None);
@@ -214,13 +224,13 @@ fn spare_key(tx: &mut Tx, me: &str, clock: u64) -> Result<Option<Value>> {
     let Some(from) = record.pointer("/nextSpareKey/from").and_then(Value::as_i64) else {
         return Ok(None);
     };
-    // A vote that sets the member again voids both keys.
+    // A vote that resets the member's certificate voids both the current and the pending spare key.
     let is_void = tx.written(MEMBERS_CERTS, me.as_bytes()) > tx.written(MEMBER_KEYS, me.as_bytes());
     let is_waiting = terms::of_clock(clock).0 < from && !is_void;
     Ok(is_waiting.then(|| json!({ "kind": "spareKey", "id": me, "until": from })))
 }
 
-/// Returns whether a counted member must agree to these actions.
+/// Returns whether these actions need the approval of the voting member `me`.
 fn needs_vote(tx: &mut Tx, me: &str, actions: &[Value]) -> Result<bool> {
     let matter = Matter::new(actions.iter().map(ActionView::of_json));
     let mut in_force = BTreeMap::new();
@@ -236,7 +246,7 @@ fn name(action: &Value) -> &str {
     action.text("name").unwrap_or_default()
 }
 
-/// Returns an action with only those arguments that name its subject.
+/// Returns a copy of an action with only the arguments that identify its subject.
 fn summary(action: &Value) -> Value {
     let args = |name: &str| action.get("args")?.text(name);
     let mut named: Map<String, Value> = SUBJECTS
@@ -483,7 +493,8 @@ mod tests {
         );
     }
 
-    /// A service after a restart that `active` has not confirmed, and all others remove it.
+    /// Sets up a restarted service in which the member `active` has not confirmed the restart and all other members
+    /// have voted to remove it.
     fn restarted() -> Tx {
         let mut tx = with_policy();
         tx.put(MEMBERS_INFO, "other", r#"{"status":"Active"}"#);
@@ -541,7 +552,7 @@ mod tests {
         tx = commit(tx);
         assert_eq!(release(&mut tx, "active_s"), Ok(()));
 
-        // Audits repeat it.
+        // Audits apply the same check.
         let record = serde_json::from_slice(&tx.get(RELEASES, b"c").unwrap()).unwrap();
         let mut before = Tx::new(tx.base().clone());
         assert_eq!(inconsistency(&mut before, "c", &record).unwrap(), None);

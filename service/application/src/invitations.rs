@@ -1,8 +1,8 @@
-//! Users with tokens: how the consortium registers and invites them.
+//! Registration and invitation of users who authenticate with tokens.
 //!
-//! An invitation describes a new user by claims, and a caller whose token has these claims may accept it. Members and users
-//! can read all invitations. Other callers can read and accept those that their token satisfies, and learn nothing about
-//! others (D11).
+//! An invitation describes a new user by a set of claims, and any caller whose token contains those claims can accept
+//! it. Members and users can read all invitations. Other callers can read and accept only the invitations that their
+//! token satisfies, and learn nothing about the rest (D11).
 
 use handler::{ApiError, Caller, Input, Output, Result, Stored, Token, to_js_text};
 use kv::Tx;
@@ -24,9 +24,9 @@ use crate::{
 struct Invitation {
     id: String,
     account_type: Value,
-    /// Claim to its allowed values. Those that were deleted are missing, so nobody satisfies them.
+    /// Maps each required claim to its allowed values. Deleted values are omitted, so no token can match them.
     claims: Map<String, Value>,
-    /// Record of the acceptance.
+    /// The acceptance record, if a user has accepted the invitation.
     acceptance: Option<Value>,
     finalized: bool,
 }
@@ -52,10 +52,11 @@ pub struct Invitations {
     value: Vec<InvitationStatus>,
 }
 
-/// `GET /app/users/invitations`: all invitations, or those that the caller's token satisfies.
+/// `GET /app/users/invitations`: lists all invitations for members and users. Other callers see only the invitations
+/// that their token satisfies.
 ///
 /// # Errors
-/// As [`authorise`], except errors with status 403.
+/// Any error from [`authorise`] whose status is not 403.
 pub fn list_invitations(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<Invitations>> {
     let is_authorised = refusal(tx, caller)?.is_none();
     let mut value = Vec::new();
@@ -70,10 +71,11 @@ pub fn list_invitations(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Outpu
     Output::of(&Invitations { value })
 }
 
-/// `POST /app/users/invitations/{invitationId}`: an invitation.
+/// `POST /app/users/invitations/{invitationId}`: returns one invitation.
 ///
 /// # Errors
-/// 404 `InvitationNotFound`; for a caller that is not authorised and does not satisfy the invitation, as [`authorise`].
+/// 404 `InvitationNotFound`; the error from [`authorise`] if the caller is not authorised and does not satisfy the
+/// invitation.
 pub fn get_invitation(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<InvitationStatus>> {
     let refusal = refusal(tx, caller)?;
     let id = input.param("invitationId");
@@ -113,7 +115,7 @@ pub fn accept_invitation(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<
     Ok(Output::empty())
 }
 
-/// Returns why the caller is not authorised, if it is not.
+/// Returns the 403 error if the caller is not authorised, or `None` if it is. Other errors are propagated.
 fn refusal(tx: &mut Tx, caller: &Caller) -> Result<Option<ApiError>> {
     match authorise(tx, caller) {
         Ok(()) => Ok(None),
@@ -183,13 +185,13 @@ impl Invitation {
     }
 }
 
-// Comparison of a token with an invitation.
+// Matching a token against an invitation.
 
-/// Checks that the caller's token has the invited type of account, and an allowed value for every claim.
+/// Checks that the caller's token has the invited account type, and an allowed value for every claim.
 ///
 /// # Errors
-/// 400 `InvitationClaimsMissing`, 403 `TokenClaimMissing` or `TokenClaimMismatch`. The texts do not reveal allowed values
-/// (D11).
+/// 400 `InvitationClaimsMissing`, 403 `TokenClaimMissing` or `TokenClaimMismatch`. The messages do not reveal the
+/// allowed values (D11).
 fn check_token(caller: &Caller, invitation: &Invitation) -> Result {
     if invitation.claims.is_empty() {
         let message = "The invitation claims is missing. Please update the invitation with a few claims.";
@@ -205,8 +207,8 @@ fn check_token(caller: &Caller, invitation: &Invitation) -> Result {
         .try_for_each(|(name, values)| check_claim(token, name, values))
 }
 
-/// Checks the type of account, which follows from the issuer. Both the claim `iss` and the key of the token must be of that
-/// issuer.
+/// Checks the account type, which is determined by the token's issuer. Both the `iss` claim and the token's signing key
+/// must belong to that issuer.
 fn check_account(token: &Token, account_type: &Value) -> Result {
     if account_type == "microsoft" && token.of_entra {
         return Ok(());
@@ -225,7 +227,8 @@ fn check_claim(token: &Token, name: &str, values: &Value) -> Result {
     }
 }
 
-/// Returns the name of a claim in the token: version 1.0 of Entra's tokens has `upn` for `preferred_username`.
+/// Maps a claim name to the name used in the token. Microsoft Entra v1.0 tokens use `upn` instead of
+/// `preferred_username`.
 fn name_in_token<'a>(token: &Token, name: &'a str) -> &'a str {
     let first_version = token.payload.get("ver").is_some_and(|version| version == "1.0");
     if name == "preferred_username" && token.of_entra && first_version {
@@ -235,7 +238,7 @@ fn name_in_token<'a>(token: &Token, name: &'a str) -> &'a str {
     }
 }
 
-/// Compares like `===` in JavaScript: 1 equals 1.0, and arrays and objects equal nothing.
+/// Compares values like JavaScript's `===`: 1 equals 1.0, and arrays and objects never compare equal.
 fn is_strictly_equal(value: &Value, claim: &Value) -> bool {
     match (value, claim) {
         (Value::Number(_), Value::Number(_)) => to_js_text(value) == to_js_text(claim),
@@ -254,7 +257,7 @@ fn mismatch(name: &str, claim: &Value) -> ApiError {
     ApiError::forbidden("TokenClaimMismatch", message)
 }
 
-// Registered identities.
+// Registered user identities.
 
 /// A user who authenticates with tokens.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -284,10 +287,10 @@ pub struct OwnStatus {
     active: bool,
 }
 
-/// `GET /app/users/identities`: all identities.
+/// `GET /app/users/identities`: lists all registered user identities.
 ///
 /// # Errors
-/// As [`authorise`].
+/// Any error from [`authorise`].
 pub fn list_identities(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<Identities>> {
     authorise(tx, caller)?;
     let mut value = Vec::new();
@@ -297,10 +300,10 @@ pub fn list_identities(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output
     Output::of(&Identities { value })
 }
 
-/// `POST /app/users/identities/{identityId}`: one identity.
+/// `POST /app/users/identities/{identityId}`: returns one registered user identity.
 ///
 /// # Errors
-/// As [`authorise`]; 404 `UserIdentityNotFound`.
+/// Any error from [`authorise`]; 404 `UserIdentityNotFound`.
 pub fn get_identity(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Identity>> {
     authorise(tx, caller)?;
     let id = input.param("identityId");
@@ -312,7 +315,7 @@ pub fn get_identity(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
 /// `POST /app/users/identities/self/status`: succeeds if the caller is a registered user.
 ///
 /// # Errors
-/// As [`authorise`].
+/// Any error from [`authorise`].
 pub fn get_own_status(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<OwnStatus>> {
     authorise(tx, caller)?;
     Output::of(&OwnStatus { active: true })
@@ -333,7 +336,7 @@ fn identity(tx: &mut Tx, id: &str, record: &[u8]) -> Result<Identity> {
     })
 }
 
-/// Replaces digests of personal data by the values, and leaves out those that were deleted.
+/// Replaces the digests of personal data with the actual values, omitting values that have been deleted.
 fn reveal_data(tx: &mut Tx, id: &str, data: Map<String, Value>) -> Result<Value> {
     let mut revealed = Map::new();
     for (name, content) in data {

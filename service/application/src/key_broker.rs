@@ -1,16 +1,17 @@
-//! The key broker protocol of Confidential Containers, version 0.4.0: pods get what their contract grants without a program
-//! that knows this service.
+//! The Confidential Containers key broker (KBS) protocol, version 0.4.0. It lets pods fetch the resources that their
+//! contract grants without running any cgs-specific software.
 //!
-//! 1. `POST /kbs/v0/auth` gives out a nonce.
-//! 2. `POST /kbs/v0/attest` verifies evidence that binds this nonce and a session key, and gives out a token that says so.
-//! 3. `GET /kbs/v0/resource/{contract}/{type}/{tag}` releases a resource to the session key.
+//! 1. `POST /kbs/v0/auth` issues a nonce.
+//! 2. `POST /kbs/v0/attest` verifies evidence that binds the nonce and a session key, and issues a token that certifies
+//!    the result.
+//! 3. `GET /kbs/v0/resource/{contract}/{type}/{tag}` releases a resource, encrypted for the session key.
 //!
-//! Each step can reach another node than the one before. So the nonce and the token are authenticated by a key in a private
-//! table, and carry all that the next step needs; see `session`. The policy of the contract, the consent and the terms are
-//! judged when a resource is released, by [`crate::attested`] as for every other clean room.
+//! Each step may reach a different node. The nonce and the token therefore carry everything that the next step needs,
+//! and are authenticated with a key from a private table (see `session`). The contract's policy, consent and terms are
+//! checked by [`crate::attested`] when a resource is released, as for any other clean room.
 //!
-//! A refusal has a status that the client writes to its log at once: 403 or 404. After 401 it begins anew, which is right only
-//! where a new session helps.
+//! Refusals use status 403 or 404, which the client logs immediately. A 401 makes the client restart the handshake, so
+//! it is used only when a new session would help.
 
 mod authority;
 mod evidence;
@@ -37,16 +38,16 @@ use evidence::{Attested, Tee, refused};
 use resource::Located;
 use session::{Challenge, MAX_TOKEN_BYTES, SessionKeys};
 
-/// The only version of the protocol that is spoken here.
+/// The only supported version of the KBS protocol.
 const VERSION: &str = "0.4.0";
 
-/// Name of the cookie that holds the id of a session.
+/// Name of the cookie that holds the session ID.
 const COOKIE: &str = "kbs-session-id";
 
-/// `POST /kbs/v0/auth`: begins a session, and returns the nonce that the evidence must bind.
+/// `POST /kbs/v0/auth`: starts a session and returns the nonce that the evidence must bind.
 ///
 /// # Errors
-/// 401 `AttestationError` for a malformed request, another version of the protocol, or a platform that is not supported.
+/// 401 `AttestationError` for a malformed request, or an unsupported protocol version or platform.
 pub fn begin_session(tx: &mut Tx, _: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
     let request = read(input)?;
     let version = text(&request, "/version")?;
@@ -67,11 +68,11 @@ pub fn begin_session(tx: &mut Tx, _: &Caller, input: &Input, context: &mut Attes
         .into())
 }
 
-/// `POST /kbs/v0/attest`: verifies evidence that binds the nonce of the session and a key, and returns a token that certifies
-/// this key.
+/// `POST /kbs/v0/attest`: verifies evidence that binds the session's nonce and a key, and returns a token that
+/// certifies the key.
 ///
 /// # Errors
-/// 401 `AttestationError` that names what is wrong: the session, the key, the evidence or its binding.
+/// 401 `AttestationError`, stating whether the problem is the session, the key, the evidence or its binding.
 pub fn attest(tx: &mut Tx, _: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
     let request = read(input)?;
     let nonce = text(&request, "/runtime-data/nonce")?;
@@ -96,7 +97,8 @@ pub fn attest(tx: &mut Tx, _: &Caller, input: &Input, context: &mut AttestedCont
     };
     let (claims, evidence) = challenge.tee.verify(tx, context, &attested)?;
     let token = keys.token(&challenge, key, &claims, &evidence, context.now());
-    // The caller chooses the members of the key, and the token would be kept, and refused later.
+    // The caller controls the fields of the key and therefore the token's size. Reject an oversized token now, rather
+    // than caching it and rejecting it on use.
     if token.len() > MAX_TOKEN_BYTES {
         let why = format!("tee-pubkey or the evidence is too large to fit in a token of {MAX_TOKEN_BYTES} bytes");
         return Err(refused(why).into());
@@ -106,12 +108,12 @@ pub fn attest(tx: &mut Tx, _: &Caller, input: &Input, context: &mut AttestedCont
     Ok(output.with_header("set-cookie", cookie(&keys, &challenge)).into())
 }
 
-/// `GET /kbs/v0/resource/{contractId}/{type}/{tag}`: releases a resource of a contract to the session key of a pod that meets
-/// the policy of the contract.
+/// `GET /kbs/v0/resource/{contractId}/{type}/{tag}`: releases one of a contract's resources to a pod that meets the
+/// contract's policy, encrypted for the pod's session key.
 ///
 /// # Errors
-/// 401 `TokenNotFound` or `TokenVerifierError`, after which the client attests again; 403 `PolicyDeny` that names the claims,
-/// and those of consent and terms; 404 `ResourceNotFound`; 409 `ResourceAmbiguous`.
+/// 401 `TokenNotFound` or `TokenVerifierError`, after which the client attests again; 403 `PolicyDeny`, listing the
+/// mismatched claims; errors from checking consent and the terms; 404 `ResourceNotFound`; 409 `ResourceAmbiguous`.
 pub fn get_resource(tx: &mut Tx, _: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
     let proof = shown_session(tx, input, context)?;
     let contract = input.param("contractId");
@@ -121,9 +123,10 @@ pub fn get_resource(tx: &mut Tx, _: &Caller, input: &Input, context: &mut Attest
     let verified = match verified {
         Ok(verified) => verified,
         Err(why) => {
-            // The same for every name: a pod that is refused does not learn which secrets exist.
+            // The refusal is the same for every resource name, so a refused pod does not learn which secrets exist.
             let reason = match why {
-                // Guests are often configured with the repositories of examples, such as `default`.
+                // Guests are often configured with a repository name copied from an example, such as `default`, instead
+                // of a contract ID.
                 PolicyMismatch::NoPolicy => format!(
                     "Contract '{contract}' does not exist or has no attestation policy. Resource URIs have the form \
                      kbs:///CONTRACT/TYPE/TAG."
@@ -146,11 +149,12 @@ pub fn get_resource(tx: &mut Tx, _: &Caller, input: &Input, context: &mut Attest
     release(tx, context, &verified, item, move || Ok(found.bytes))
 }
 
-/// `POST /kbs/v0/resource/{contractId}/{type}/{tag}`: stores the body as a resource of the caller, which is a secret of the name
-/// `{type}.{tag}`.
+/// `POST /kbs/v0/resource/{contractId}/{type}/{tag}`: stores the request body as a resource, in a secret named
+/// `{type}.{tag}` that the caller owns.
 ///
 /// # Errors
-/// As [`authorise_write`]; 403 `SecretOwnerNotSupported`, 400 `ValueMissing` or `ValueTooLarge`; 412 `PreconditionFailed` (D56).
+/// Any error from [`authorise_write`]; 403 `SecretOwnerNotSupported`, 400 `ValueMissing` or `ValueTooLarge`; 412
+/// `PreconditionFailed` (D56).
 pub fn put_resource(tx: &mut Tx, caller: &Caller, input: &Input, _: &mut AttestedContext) -> AttestedResult<SecretId> {
     authorise_write(tx, caller)?;
     let owner = secrets::owner(caller)?;
@@ -160,8 +164,8 @@ pub fn put_resource(tx: &mut Tx, caller: &Caller, input: &Input, _: &mut Atteste
     Ok(Output::of(&SecretId::new(id))?.into())
 }
 
-/// Returns what the session proves that a request shows: by its cookie, as the reference looks first, or by its token if the
-/// session of the cookie has expired.
+/// Authenticates a request's session and returns its attestation result. Like the reference key broker, it tries the
+/// session cookie first, and it falls back to the bearer token if the cookie's session has expired.
 fn shown_session(tx: &mut Tx, input: &Input, context: &AttestedContext) -> Result<SessionProof> {
     let of_cookie = session_id(input).and_then(|id| context.caches().sessions.get(id));
     let of_header = input.param("authorization").strip_prefix("Bearer ").map(str::to_owned);
@@ -183,8 +187,8 @@ fn shown_session(tx: &mut Tx, input: &Input, context: &AttestedContext) -> Resul
     first.or_else(|why| proofs.next().unwrap_or(Err(why)))
 }
 
-/// Names the claims by which a machine fails the policy of a contract, with the values that it has, as a sentence after another one.
-/// `who` is the machine.
+/// Describes the claims for which a machine fails the contract's policy, with the machine's actual values. The result
+/// is a sentence to append to an error message, in which `who` refers to the machine.
 pub(crate) fn differing_claims(
     tx: &mut Tx,
     contract: &str,
@@ -216,13 +220,14 @@ fn cookie(keys: &SessionKeys, challenge: &Challenge) -> String {
     format!("{COOKIE}={}; Expires={}", keys.session(challenge), challenge.expiry())
 }
 
-/// Returns the id of the session in the cookies of a request.
+/// Extracts the session ID from the request's cookies.
 fn session_id(input: &Input) -> Option<&str> {
     let mut cookies = input.param("cookie").split(';').map(str::trim);
     cookies.find_map(|cookie| cookie.strip_prefix(COOKIE)?.strip_prefix('='))
 }
 
-/// Parses a body. Its numbers have up to 64 bits, which [`Input::json`] refuses.
+/// Parses a KBS request body. [`Input::json`] cannot be used, because it rejects the 64-bit integers that these bodies
+/// contain.
 fn read(input: &Input) -> Result<Value> {
     from_unique_json(&input.body).map_err(|why| refused(format!("the request body is not valid JSON: {why}")))
 }

@@ -1,22 +1,25 @@
-//! Handlers of the application: contracts and documents, users, consent, and releases to clean rooms.
+//! The application's request handlers: contracts and documents, users, consent, and key releases to clean rooms.
 //!
-//! A handler is a plain function on a transaction, a caller and a request, such as [`contracts::put_contract`]. Its only effects are
-//! its writes and its answer, since it may run again on a newer state. [`authorise`] and [`authorise_write`] decide who may call it.
+//! A handler, such as [`contracts::put_contract`], is a plain function of a transaction, a caller and a request. Its
+//! only effects are its writes and its response, because it may be rerun against newer state. [`authorise`] and
+//! [`authorise_write`] decide who may call it.
 //!
-//! Handlers of clean rooms also take an [`AttestedContext`]. They return [`HandlerError::Needs`] to have evidence verified or a key
-//! generated, and are run again with the result. An [`AttestedOutput`] may have a [`PendingRelease`]: data that the node encrypts for
-//! the clean room once the record of the release is committed.
+//! Handlers for clean rooms also take an [`AttestedContext`]. They return [`HandlerError::Needs`] to have evidence
+//! verified or a key generated, and are then rerun with the result. An [`AttestedOutput`] may contain a
+//! [`PendingRelease`]: data that the node encrypts for the clean room once the key release record is committed.
 //!
-//! To read the modules in order:
+//! Suggested reading order:
 //!
-//! 1. `records` names the tables, and reads and writes their records. Governance writes those under `public:ccf.gov.`, which are only
-//!    read here; the others belong to the application.
-//! 2. [`contracts`] and [`documents`] are texts that members write together ([`drafts`]) and accept by vote. [`terms`] has what the
-//!    service enforces beside the text of a contract.
-//! 3. [`attested`] is the path of every request of a clean room. [`signing`] is the shortest example of a release; [`secrets`],
-//!    [`oidc`], [`ca`] and [`results`] have others. [`key_broker`] and [`dstack`] serve machines that speak the protocols of others.
-//! 4. [`questions`] puts these together: members ask approved analyses with values, and the answer of a clean room is a result.
-//! 5. [`inbox`], [`log`] and [`history`] tell people what awaits them and what happened.
+//! 1. `records` defines the table names, and reads and writes their records. Tables under `public:ccf.gov.` are written
+//!    by governance and only read here. The application owns the rest.
+//! 2. [`contracts`] and [`documents`] handle content that members write together ([`drafts`]) and accept by vote.
+//!    [`terms`] covers the parts of a contract that the service enforces.
+//! 3. [`attested`] is the path that every clean room request takes. [`signing`] is the shortest example of a key
+//!    release, and [`secrets`], [`oidc`], [`ca`] and [`results`] contain others. [`key_broker`] and [`dstack`] serve
+//!    machines that use third-party protocols.
+//! 4. [`questions`] combines these: members run approved analyses with parameter values, and a clean room delivers each
+//!    answer as a result.
+//! 5. [`inbox`], [`log`] and [`history`] show callers what needs their attention and what has happened.
 
 mod analyses;
 pub mod attested;

@@ -1,5 +1,5 @@
-//! The log of a service, newest first: signed requests of members, drafts, consent, releases, questions, results, events and
-//! registered statements.
+//! The service's activity log, newest first: members' signed requests, drafts, consent changes, key releases,
+//! questions, results, events and registered statements.
 
 mod describe;
 
@@ -26,21 +26,22 @@ use crate::{
     user_proposals,
 };
 
-/// Most transactions on a page.
+/// Maximum number of transactions per page.
 const MAX_PER_PAGE: usize = 1000;
 
 const DEFAULT_PER_PAGE: usize = 100;
 
-/// Longest text of an entry, in characters. Events and ids of clean rooms can be longer.
+/// Maximum length of a log entry's text, in characters. Events and IDs supplied by clean rooms can be longer, and are
+/// truncated.
 const MAX_TEXT_CHARS: usize = 500;
 
-/// Longest name in a summary, in characters: that of a member id.
+/// Maximum length of a subject in a proposal summary, in characters. This is the length of a member ID.
 const MAX_SUBJECT_CHARS: usize = 64;
 
-/// Arguments that name the subject of an action.
+/// JSON pointers to the action arguments that identify what an action applies to.
 const SUBJECTS: [&str; 4] = ["/documentId", "/member_data/identifier", "/member_id", "/option"];
 
-/// Tables whose keys are documents.
+/// Tables keyed by document ID.
 const BY_DOCUMENT: [&str; 2] = [MEMBER_DOCUMENT.drafts, USER_DOCUMENT.drafts];
 
 /// A log entry.
@@ -85,11 +86,12 @@ pub struct Log {
     next_link: Option<String>,
 }
 
-/// `GET /app/log?contract=&proposal=&since=&to_seqno=&limit=`: what happened, newest first. `since` is a time in seconds since
-/// 1970; `limit` is a number of transactions, each with any number of entries.
+/// `GET
+/// /app/log?contract=&proposal=&since=&to_seqno=&limit=`: lists the activity log, newest first. `since` is a time in seconds since the Unix epoch. `limit`
+/// counts transactions, each of which can produce any number of entries.
 ///
 /// # Errors
-/// As [`authorise`]; 400 `InvalidQueryParameterValue` that names the parameter; an error of the ledger.
+/// Any error from [`authorise`]; 400 `InvalidQueryParameterValue`, identifying the parameter; a ledger error.
 pub fn list_entries(
     tx: &mut Tx,
     caller: &Caller,
@@ -139,22 +141,23 @@ pub fn list_entries(
     Ok(Output::of(&log)?)
 }
 
-// Summaries of proposals.
+// Proposal summaries.
 
-/// The actions of a proposal, and the contract that it is about.
+/// A proposal's actions and the contract that it concerns.
 #[derive(Debug, Clone, Default)]
 struct Summary {
-    /// The actions, separated by commas.
+    /// The action names, separated by commas.
     actions: String,
     contract: Option<String>,
 }
 
-/// Summaries of the proposals on a page. Each is parsed once, since many ballots may be on the same one.
+/// A per-page cache of proposal summaries. Many ballots can refer to the same proposal, so each proposal is parsed only
+/// once.
 #[derive(Default)]
 struct Proposals(BTreeMap<String, Summary>);
 
 impl Proposals {
-    /// Returns the summary of a proposal.
+    /// Returns a proposal's summary, parsing the proposal on first use.
     fn get(&mut self, tx: &Tx, id: &str) -> &Summary {
         self.0.entry(id.to_owned()).or_insert_with(|| {
             let text = tx.base().get(PROPOSALS, id.as_bytes());
@@ -172,8 +175,8 @@ fn summary(proposal: &Value) -> Summary {
     }
 }
 
-/// Returns the name of an action with that of its document, member or option, such as `set_member birch`. Contracts are a
-/// field of their own.
+/// Returns an action's name followed by the document, member or option that it applies to, such as `set_member birch`.
+/// The contract is reported in a separate field.
 fn name(action: &Value) -> Option<String> {
     let name = action.text("name")?;
     let args = action.get("args");
@@ -182,7 +185,7 @@ fn name(action: &Value) -> Option<String> {
     Some(subject.map_or_else(|| name.to_owned(), |subject| format!("{name} {subject}")))
 }
 
-/// Returns the contracts that a proposal names.
+/// Returns the IDs of the contracts that a proposal's actions refer to.
 fn contracts_of_proposal(proposal: &Value) -> impl Iterator<Item = &str> {
     actions(proposal).filter_map(|action| action.pointer("/args/contractId")?.as_str())
 }
@@ -191,9 +194,9 @@ fn actions(proposal: &Value) -> impl Iterator<Item = &Value> {
     proposal.list("actions").iter()
 }
 
-// The selected part of the log.
+// Filtering the log.
 
-/// Tables whose keys are contracts.
+/// Tables keyed by contract ID.
 const BY_CONTRACT: [&str; 6] = [
     CONTRACT.drafts,
     CHARGES,
@@ -203,7 +206,7 @@ const BY_CONTRACT: [&str; 6] = [
     RESULT_STEPS,
 ];
 
-/// Other tables of the log.
+/// The remaining tables whose writes appear in the log.
 const OTHERS: [&str; 8] = [
     MEMBERS_INFO,
     MEMBER_KEYS,
@@ -215,15 +218,15 @@ const OTHERS: [&str; 8] = [
     STATEMENTS,
 ];
 
-/// Prefixes of tables that belong to one contract.
+/// Name prefixes of the tables that exist once per contract.
 const OF_ONE_CONTRACT: [&str; 4] = [EVENTS[0], EVENTS[1], DELEGATES, QUESTIONS];
 
 type Set = BTreeSet<Vec<u8>>;
 
-/// The requested part of the log.
+/// A filter that selects the requested part of the log.
 enum Selection {
     All,
-    /// One contract, with the keys of the records that belong to it.
+    /// Selects one contract, with the keys of all the records that belong to it.
     Contract {
         id: String,
         contract: Set,
@@ -239,8 +242,8 @@ enum Selection {
 }
 
 impl Selection {
-    /// Looks up the records that belong to a contract. Proposals are never deleted (D5), and documents stay after their
-    /// acceptance, so the state names all of them.
+    /// Builds the filter, looking up the records that belong to the contract. Proposals are never deleted (D5) and
+    /// accepted documents are kept, so the current state contains all of them.
     fn new(tx: &Tx, contract: Option<&str>, proposal: Option<&str>) -> Self {
         if let Some(id) = proposal {
             return Self::Proposal {
@@ -279,7 +282,7 @@ impl Selection {
         }
     }
 
-    /// Returns the keys of a table whose writes are in the log.
+    /// Returns the keys of `table` whose writes belong in the filtered log.
     fn keys(&self, table: &str) -> Keys<'_> {
         let of_contract = |id: &str| {
             let mut prefixes = OF_ONE_CONTRACT.iter();
@@ -310,7 +313,8 @@ impl Selection {
                 document_consent,
                 user_proposals,
             } => match table {
-                // Statements of others have other keys.
+                // Statements about decisions are keyed by proposal ID. Other statements have different keys, so they do
+                // not match.
                 PROPOSALS_INFO | STATEMENTS => Keys::Only(proposals),
                 DOCUMENT_CONSENT => Keys::Only(document_consent),
                 user_proposals::PROPOSALS_INFO => Keys::Only(user_proposals),
@@ -322,7 +326,8 @@ impl Selection {
         }
     }
 
-    /// Returns whether an entry belongs to the selection. A transaction can also decide other proposals.
+    /// Returns whether a log entry passes the filter. Entries are checked individually, because one transaction can
+    /// also decide unrelated proposals.
     fn has(&self, entry: &LogEntry) -> bool {
         match self {
             Self::All => true,
@@ -338,12 +343,12 @@ impl Selection {
     }
 }
 
-/// Returns the keys of the records that contain a name and meet a condition. Records without the name are not parsed: there
-/// may be many large ones.
+/// Returns the keys of the records in `table` that contain `name` and satisfy `condition`. Records that do not contain
+/// `name` are not parsed, because there may be many large records.
 fn mentioning(state: &State, table: &str, name: &str, condition: impl Fn(&Value) -> bool) -> Set {
     let contains = |record: &[u8]| {
         let text = std::str::from_utf8(record);
-        // JSON encodes a letter as itself or as an escape.
+        // JSON can encode any character as an escape, so a record that contains an escape might also match.
         text.is_ok_and(|text| text.contains(name) || text.contains("\\u"))
     };
     let records = state.iter(table).filter(|(_, record)| contains(&record.value));
@@ -353,7 +358,7 @@ fn mentioning(state: &State, table: &str, name: &str, condition: impl Fn(&Value)
         .collect()
 }
 
-/// Returns the contract of a table that belongs to one, without its prefix.
+/// Extracts the contract ID from the name of a per-contract table.
 fn contract_of(table: &str) -> Option<String> {
     OF_ONE_CONTRACT
         .iter()

@@ -1,5 +1,5 @@
-//! The service as an OpenID Connect issuer of ID tokens for clean rooms, with which cloud providers federate: its documents
-//! and issuer URLs.
+//! The service's OpenID Connect issuer, which issues ID tokens to clean rooms and with which cloud providers can
+//! federate. This module covers the discovery documents and issuer URLs.
 
 mod rotation;
 mod token;
@@ -21,17 +21,18 @@ pub use rotation::generate_key;
 pub use token::issue_token;
 pub(crate) use token::{FEDERATION, update_subject_index};
 
-/// Placeholder for the required authorization endpoint, without which strict relying parties refuse the document. Clean rooms
-/// request tokens with evidence, so there is no endpoint to sign in at; Kubernetes issuers use a URN too.
+/// Placeholder for the required authorization endpoint, without which strict relying parties reject the discovery
+/// document. Clean rooms request tokens with evidence, so there is no sign-in endpoint. Kubernetes issuers also use a
+/// URN here.
 const AUTHORIZATION_ENDPOINT: &str = "urn:cgs:attestation";
 
-/// Tenant id to the issuer URL that its members have set.
+/// Maps a tenant ID to the issuer URL set by the tenant's members.
 const MEMBER_ISSUERS: &str = "public:oidc_issuer.tenantid_issuer_url";
 
-/// Tenant id to the issuer URL that its users have set.
+/// Maps a tenant ID to the issuer URL set by the tenant's users.
 const USER_ISSUERS: &str = "public:oidc_issuer.user_tenantid_issuer_url";
 
-/// Longest issuer URL in bytes.
+/// Maximum length of an issuer URL, in bytes.
 const MAX_URL_BYTES: usize = 2048;
 
 /// The discovery document.
@@ -46,7 +47,8 @@ pub struct Discovery {
     id_token_signing_alg_values_supported: &'static [&'static str],
 }
 
-/// `GET /app/oidc/.well-known/openid-configuration` (OpenID Connect Discovery 1.0, section 3).
+/// `GET /app/oidc/.well-known/openid-configuration`: returns the discovery document (OpenID Connect Discovery 1.0,
+/// section 3).
 ///
 /// # Errors
 /// None.
@@ -81,7 +83,8 @@ pub struct RsaJwk {
     n: String,
 }
 
-/// `GET /app/oidc/keys`: the current key, the next one while it waits, and retired keys whose tokens can still be valid (D23).
+/// `GET /app/oidc/keys`: returns the JSON Web Key Set. It contains the current key, the next key during its waiting
+/// period, and retired keys whose tokens may still be valid (D23).
 ///
 /// # Errors
 /// 405 `SigningKeyNotAvailable`
@@ -148,14 +151,15 @@ pub struct TenantIssuer {
     issuer_url: String,
 }
 
-/// `POST /app/oidc/setIssuerUrl`: sets the issuer URL of the caller's tenant. Every caller of the tenant can replace it (S14).
+/// `POST /app/oidc/setIssuerUrl`: sets the issuer URL for the caller's tenant. Any caller from that tenant can replace
+/// it (S14).
 ///
 /// # Errors
-/// As [`authorise_write`]; 400 `InvalidInput` (D4), `InvalidUrl` or `NoTenantId`.
+/// Any error from [`authorise_write`]; 400 `InvalidInput` (D4), `InvalidUrl` or `NoTenantId`.
 pub fn set_issuer_url(tx: &mut Tx, caller: &Caller, request: Request<'_, Sent<IssuerUrl>>) -> Result<Output> {
     authorise_write(tx, caller)?;
     let body = request.read()?;
-    // Older descriptions of the interface name the field `issuerUrl` (D29).
+    // Older API specifications call this field `issuerUrl` (D29).
     let url = body
         .get("url")
         .or_else(|| body.get("issuerUrl"))
@@ -168,11 +172,11 @@ pub fn set_issuer_url(tx: &mut Tx, caller: &Caller, request: Request<'_, Sent<Is
     Ok(Output::empty())
 }
 
-/// `POST /app/oidc/issuerInfo`: the issuers of the service and of the caller's tenant, the voted settings of tokens and keys,
-/// and the next key while it waits.
+/// `POST /app/oidc/issuerInfo`: returns the issuer URLs for the service and the caller's tenant, the voted token and
+/// key settings, and the next key if one is waiting to take over.
 ///
 /// # Errors
-/// As [`authorise`].
+/// Any error from [`authorise`].
 pub fn get_issuer_info(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<Issuer>> {
     authorise(tx, caller)?;
     let mut tenant_data = None;
@@ -193,7 +197,7 @@ pub fn get_issuer_info(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output
     })
 }
 
-/// Returns a voted number of seconds.
+/// Returns a voted issuer setting that is measured in seconds.
 fn seconds_setting(tx: &mut Tx, name: &[u8]) -> Option<Stored<u64>> {
     let text = KEY.setting(tx, name)?;
     let value = text.parse::<u64>().map_or_else(|_| Value::from(text), Value::from);
@@ -208,8 +212,8 @@ fn table_of(caller: &Caller) -> &'static str {
     }
 }
 
-/// Returns the registered tenant of a caller with a certificate, or that of the token, which authorisation has compared with
-/// the registered one.
+/// Returns the caller's tenant. For a certificate, this is the registered tenant. For a token, it is the token's
+/// tenant, which authorisation has already checked against the registration.
 fn tenant(tx: &mut Tx, caller: &Caller) -> Result<Option<String>> {
     let registered = |tx: &mut Tx, table: &str, data: &str| -> Result<_> {
         let info = records::get(tx, table, caller.id.as_bytes())?;
@@ -254,7 +258,7 @@ fn invalid(message: impl Into<String>) -> ApiError {
     ApiError::bad_request("InvalidUrl", message)
 }
 
-/// The key that signs ID tokens. Its settings include those of the issuer.
+/// Describes the key that signs ID tokens. Its settings table also holds the issuer settings.
 const KEY: ServiceKey = ServiceKey {
     settings: "public:ccf.gov.oidc_issuer",
     table: "oidc_issuer.signing_keys",
@@ -263,7 +267,7 @@ const KEY: ServiceKey = ServiceKey {
          enable`, then `cgs oidc generate-key`.",
 };
 
-/// Returns the time in seconds since 1970.
+/// Returns the request time in seconds since the Unix epoch.
 fn seconds(context: &AttestedContext) -> u64 {
     context.now() / 1000
 }

@@ -1,5 +1,5 @@
-//! The status of runtime options, `enabled` or `disabled`: as principals set it, as it is voted, and in responses. The
-//! consent to execute a contract is one of them.
+//! The `enabled` or `disabled` status of runtime options: how principals set it, how it is voted, and how it appears in
+//! responses. Consent to execute a contract is one such option.
 
 use std::collections::BTreeMap;
 
@@ -21,10 +21,10 @@ const ENABLED: &str = "enabled";
 
 const DISABLED: &str = "disabled";
 
-/// The option that releases depend on.
+/// The runtime option that must be enabled for any key release.
 pub(crate) const EXECUTION: &str = "execution";
 
-/// Code and text for a contract that is not accepted.
+/// Error code and message for a contract that has not been accepted.
 pub(crate) const NOT_ACCEPTED: (&str, &str) = (
     "ContractNotAccepted",
     "Contract does not exist or has not been accepted.",
@@ -32,19 +32,20 @@ pub(crate) const NOT_ACCEPTED: (&str, &str) = (
 
 const CONTRACT_DISABLED: &str = "ContractDisabled";
 
-/// Location of status maps: a table, and the field of its records that holds the map as JSON in a string.
+/// Where status maps are stored: a table, and the record field that holds the map as a JSON-encoded string.
 pub(crate) struct StatusTable {
     pub(crate) table: &'static str,
     pub(crate) field: &'static str,
 }
 
-/// Status that each principal has set, in the order of their first change. An option is enabled for the others.
+/// The status that each principal has set for an option, ordered by each principal's first change. The option is
+/// enabled for any principal that is not listed.
 ///
-/// Stored as `[[id, "enabled" | "disabled"], …]`; entries of users have a third item, `"user"` (D15).
+/// Stored as `[[id, "enabled" | "disabled"], …]`. A user's entry has a third item, `"user"` (D15).
 pub(crate) struct StatusMap(Vec<(Principal, bool)>);
 
 impl StatusMap {
-    /// Reads the map of a key; an absent record is an empty map.
+    /// Reads the status map stored under `key`. A missing record is an empty map.
     ///
     /// # Errors
     /// 500 if the record is invalid.
@@ -60,7 +61,6 @@ impl StatusMap {
             .ok_or_else(|| records::invalid_record(at.table, "the list of IDs and states is missing"))
     }
 
-    /// Sets the status for one principal.
     pub(crate) fn set(&mut self, principal: Principal, enabled: bool) {
         match self.0.iter_mut().find(|(known, _)| *known == principal) {
             Some((_, status)) => *status = enabled,
@@ -68,7 +68,7 @@ impl StatusMap {
         }
     }
 
-    /// Adds the statuses of an earlier map for principals who have none in this one.
+    /// Copies statuses from an older map for the principals that have no status in this map.
     fn add_earlier(&mut self, earlier: Self) {
         let new = earlier
             .0
@@ -78,7 +78,8 @@ impl StatusMap {
         self.0.extend(new);
     }
 
-    /// Moves the statuses of members who go on under another id, unless they have set one there. `successors` has their earlier ids.
+    /// Transfers statuses to the new IDs of members whose ID has changed, unless a status is already set under the new
+    /// ID. `successors` maps former IDs to new IDs.
     pub(crate) fn follow(&mut self, successors: &BTreeMap<String, String>) {
         let mut moved = Vec::new();
         for (principal, status) in std::mem::take(&mut self.0) {
@@ -99,7 +100,7 @@ impl StatusMap {
         self.add_earlier(Self(moved));
     }
 
-    /// Writes the map of a key.
+    /// Stores the status map under `key`.
     pub(crate) fn write(&self, tx: &mut Tx, at: &StatusTable, key: &str) {
         let list: Value = self.0.iter().map(entry).collect();
         tx.put(
@@ -165,7 +166,7 @@ pub struct OptionStatus {
 }
 
 impl OptionStatus {
-    /// Returns the status of an option that is disabled for a reason.
+    /// Creates a disabled status with the given reason.
     pub(crate) fn disabled(code: &str, message: &str) -> Self {
         Self {
             status: DISABLED.into(),
@@ -178,8 +179,8 @@ impl OptionStatus {
         }
     }
 
-    /// Returns this status as disabled by an obstacle that is independent of consent. A member that has to confirm a recovery needs to
-    /// see who has withdrawn consent (D57), so the list is kept in that case.
+    /// Overrides this status with a disabled status caused by an obstacle unrelated to consent. A member that has to
+    /// confirm a recovery needs to see who has withdrawn consent (D57), so in that case the list is preserved.
     pub(crate) fn overruled_by(self, obstacle: &ApiError) -> Self {
         Self {
             disabled_by: self.disabled_by.filter(|_| obstacle.code == "RecoveryNotConfirmed"),
@@ -187,7 +188,8 @@ impl OptionStatus {
         }
     }
 
-    /// Returns the status of an option that any of its principals can disable. If some have, `code` and `text` are the reason.
+    /// Creates the status of an option that any of its principals can disable. The option is enabled if `by` is empty,
+    /// and otherwise disabled with `code` and `text` as the reason.
     pub(crate) fn unless_disabled(by: impl IntoIterator<Item = Principal>, code: &str, text: &str) -> Self {
         let ids: Vec<String> = by.into_iter().map(|principal| principal.id).collect();
         if ids.is_empty() {
@@ -200,7 +202,7 @@ impl OptionStatus {
         }
     }
 
-    /// Returns the status of an option that is voted.
+    /// Creates the status of an option that is set by vote.
     pub(crate) fn voted(status: String, proposal_ids: Option<Vec<String>>) -> Self {
         Self {
             status,
@@ -210,20 +212,19 @@ impl OptionStatus {
         }
     }
 
-    /// Returns whether the option is enabled.
     pub(crate) fn is_enabled(&self) -> bool {
         self.status == ENABLED
     }
 
-    /// Returns whether the member or user with this id has disabled the option.
+    /// Returns whether the member or user `id` has disabled the option.
     pub(crate) fn is_disabled_by(&self, id: &str) -> bool {
         self.disabled_by.iter().flatten().any(|disabler| disabler == id)
     }
 
-    /// Refuses a request if the option is disabled.
+    /// Rejects a request if the option is disabled.
     ///
     /// # Errors
-    /// 403 with this code.
+    /// 403 with the given `code`.
     pub(crate) fn require(self, code: &'static str) -> Result {
         if self.is_enabled() {
             return Ok(());
@@ -233,7 +234,7 @@ impl OptionStatus {
     }
 }
 
-/// Returns the voted status; disabled unless the option was voted to be enabled.
+/// Returns an option's voted status, which is disabled unless the members have voted to enable it.
 ///
 /// # Errors
 /// 500 if the record is invalid.
@@ -243,18 +244,18 @@ pub(crate) fn voted(tx: &mut Tx, table: &str, key: &str) -> Result<String> {
     Ok(status.unwrap_or(DISABLED).to_owned())
 }
 
-// Consent to the runtime options of a contract: execution, logging and telemetry.
+// Consent to a contract's runtime options: execution, logging and telemetry.
 //
-// An accepted contract may be executed until a member disables that, which is how consent is withdrawn and given again.
-// Logging and telemetry are voted.
+// Execution of an accepted contract is enabled by default. A member withdraws consent by disabling it, and restores
+// consent by enabling it again. Logging and telemetry are set by vote.
 
 pub(crate) const EXECUTION_STATUS: StatusTable = StatusTable {
     table: EXECUTION_CONSENT,
     field: "serializedMemberToStatusMap",
 };
 
-/// Refuses a request unless there is consent to the execution of the contract, and its terms allow releases. Returns these terms.
-/// `clock` is that of the node, in milliseconds since 1970; this holds for every function here.
+/// Requires that there is consent to execute the contract and that its terms allow key releases, and returns those
+/// terms. Throughout this module, `clock` is the node's clock in milliseconds since the Unix epoch.
 ///
 /// # Errors
 /// 403 `ContractNotAccepted`, `ContractDisabled`, `ContractEnded` or `PartyMissing`; 503 `RecoveryNotConfirmed`.
@@ -270,7 +271,7 @@ pub(crate) fn require_consent(tx: &mut Tx, contract: &str, clock: u64) -> Result
     Ok(lineage)
 }
 
-/// Returns whether there is consent to an option of a contract.
+/// Returns whether the given runtime option is currently enabled for a contract.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -278,8 +279,8 @@ pub(crate) fn has_consent(tx: &mut Tx, contract: &str, option: &str, clock: u64)
     Ok(consent_status(tx, contract, option, clock)?.is_enabled())
 }
 
-/// Returns whether a member can withdraw its consent to the execution of an accepted contract, and has not done so. The consent to a
-/// replaced contract belongs to its successor.
+/// Returns whether a member is entitled to withdraw its consent to execute an accepted contract, and has not done so.
+/// Returns `false` for a replaced contract, whose consent passes to its successor.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -291,7 +292,7 @@ pub(crate) fn member_consents(tx: &mut Tx, contract: &str, member: &str) -> Resu
     Ok(!execution_status(tx, &lineage)?.is_disabled_by(member))
 }
 
-/// Returns the status of an option of a contract for a response.
+/// Returns the status of a contract's runtime option, in its API response form.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -317,7 +318,7 @@ pub(crate) fn last_consent_change(tx: &mut Tx, contract: &str, option: &str) -> 
     tx.written(&voted_table(option), contract.as_bytes())
 }
 
-/// Gives or withdraws the consent of a principal to the execution of a contract.
+/// Grants or withdraws a principal's consent to execute a contract.
 ///
 /// # Errors
 /// 500 if the record is invalid.
@@ -328,8 +329,8 @@ pub(crate) fn set_execution_consent(tx: &mut Tx, contract: &str, principal: Prin
     Ok(())
 }
 
-/// Only principals that have a vote can disable the execution (D14). Consent that was given or withdrawn under a contract goes on
-/// under the one that replaces it, and so does that of a party under its new id.
+/// Computes a contract's execution status. Only principals with a vote can disable execution (D14). Granted or
+/// withdrawn consent carries over to a replacement contract, and to a party's new ID.
 fn execution_status(tx: &mut Tx, lineage: &Lineage) -> Result<OptionStatus> {
     let mut statuses = StatusMap::read(tx, &EXECUTION_STATUS, &lineage.contract)?;
     for (replaced, in_force) in &lineage.replaced {

@@ -1,7 +1,8 @@
-//! The consents and secrets of a caller, which a member reviews after it has accepted a rollback (D57).
+//! Lists a caller's consents and secrets, which a member reviews after accepting a rollback (D57).
 //!
-//! The service compiles the list, because a client would have to read every contract and document for it, and any member can store
-//! records that a client cannot read. Each entry exists because the caller voted for it or stored it, so others cannot inflate the list.
+//! The service compiles the list because a client would have to read every contract and document, and any member can
+//! store records that a client cannot parse. Every entry is something that the caller voted for or stored, so others
+//! cannot inflate the list.
 
 use std::collections::BTreeSet;
 
@@ -45,11 +46,11 @@ pub struct Permission {
     name: String,
 }
 
-/// `GET /app/permissions`: the caller's consents that are in force, and its stored secrets. A consent whose status cannot be read is
-/// listed, since a review must show too much rather than too little.
+/// `GET /app/permissions`: lists the caller's current consents and its stored secrets. A consent whose status cannot be
+/// read is included, because it is safer for a review to show too much than too little.
 ///
 /// # Errors
-/// As [`authorise`].
+/// Any error from [`authorise`].
 pub fn list_permissions(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<Permissions>> {
     authorise(tx, caller)?;
     let me = caller.principal();
@@ -80,7 +81,8 @@ impl Permission {
 fn contract_consents(tx: &mut Tx, member: &str) -> BTreeSet<Permission> {
     let mut permissions = BTreeSet::new();
     for contract in drafts::ids(tx, ACCEPTED_CONTRACTS) {
-        // The parties are read separately, so that invalid terms of a contract between others do not put it on the list.
+        // Read only the parties here, so that a contract between other members is not listed merely because its terms
+        // are invalid.
         let record = records::get(tx, CONTRACT_TERMS, contract.as_bytes()).ok().flatten();
         let parties = record.as_ref().and_then(|record| parties_in(record.get("terms")?));
         let is_party = parties.is_none_or(|parties| parties.iter().any(|party| party == member));
@@ -94,7 +96,7 @@ fn contract_consents(tx: &mut Tx, member: &str) -> BTreeSet<Permission> {
 fn document_consents(tx: &mut Tx, me: &Principal) -> BTreeSet<Permission> {
     let mut permissions = BTreeSet::new();
     for (id, record) in tx.entries(USER_DOCUMENT.accepted) {
-        // A record that is no object has no approvers, and no clean room can use it.
+        // A record that is not a JSON object has no approvers, and no clean room can use it.
         let Ok(record) = RawObject::read(USER_DOCUMENT.accepted, &record) else {
             continue;
         };
@@ -108,8 +110,8 @@ fn document_consents(tx: &mut Tx, me: &Principal) -> BTreeSet<Permission> {
     permissions
 }
 
-/// Includes the secrets of contracts that do not exist yet (D26). Secrets of a replaced contract are listed under its successor, whose
-/// clean rooms receive them.
+/// Lists the secrets stored by `owner`, including secrets for contracts that do not exist yet (D26). A replaced
+/// contract's secrets are listed under its successor, whose clean rooms receive them.
 fn stored_secrets(tx: &mut Tx, owner: &str) -> BTreeSet<Permission> {
     let prefix = format!("{owner}_");
     let mut permissions = BTreeSet::new();

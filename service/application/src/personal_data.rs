@@ -1,13 +1,14 @@
-//! Personal data of invitations and identities: names and addresses that can be deleted.
+//! Erasable personal data in invitations and identities, such as names and email addresses.
 //!
-//! Signed proposals and the public tables stay in the ledger. They have a salted digest in place of each personal value, which
-//! any constitution stores like another text. The values are sent beside the signed request ([`PersonalData`]), checked against
-//! the digests, and kept in a private table. Readers of invitations and identities get the values. [`forget_unused`] deletes
-//! them.
+//! Signed proposals and public tables stay in the ledger permanently, so they contain a salted digest in place of each
+//! personal value. Any constitution can store the digest like an ordinary string. The values are sent alongside the
+//! signed request ([`PersonalData`]), checked against the digests, and stored in a private table. Callers that read
+//! invitations and identities receive the values. [`forget_unused`] deletes them.
 //!
-//! **Invariant:** a value is in the state only while an Open proposal, an invitation or an identity has its digest.
+//! **Invariant:** a value is in the state only while an Open proposal, an invitation or an identity contains its
+//! digest.
 //!
-//! **Invariant:** decisions depend on the digests alone, so they can be recomputed from public tables.
+//! **Invariant:** decisions depend only on the digests, so they can be recomputed from the public tables.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,13 +32,13 @@ use crate::{
     },
 };
 
-/// Private table: digest to `{salt, value}`.
+/// Private table that maps a digest to `{salt, value}`.
 const PEOPLE: &str = "people";
 
-/// Records are padded to a multiple of this length, since the ledger shows the length of private data.
+/// Records are padded to a multiple of this many bytes, because the ledger reveals the length of private data.
 const BLOCK: usize = 256;
 
-/// Begins a digest; 64 hexadecimal digits follow.
+/// The prefix of a personal data digest, which is followed by 64 hex digits.
 const PREFIX: &str = "hmac-sha256:";
 
 const LENGTH: usize = PREFIX.len() + 64;
@@ -48,21 +49,21 @@ pub const MAX_VALUES: usize = 1000;
 /// Maximum length of a personal value in bytes.
 pub const MAX_VALUE_BYTES: usize = 1024;
 
-/// A personal value with the salt of its digest.
+/// A personal value, with the salt used for its digest.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Opening {
-    /// 32 bytes, hex.
+    /// 32 bytes, hex-encoded.
     salt: String,
     value: String,
 }
 
 impl Opening {
-    /// Returns the stored value of a digest.
+    /// Looks up the stored value and salt for a digest.
     fn find(tx: &mut Tx, digest: &str) -> Result<Option<Self>> {
         let Some(record) = tx.get(PEOPLE, digest.as_bytes()) else {
             return Ok(None);
         };
-        // The text of the parser could quote the record.
+        // Discard the parser's error message, which could quote personal data from the record.
         serde_json::from_slice(&record)
             .map(Some)
             .map_err(|_| records::invalid_record(PEOPLE, "malformed JSON"))
@@ -77,14 +78,14 @@ impl Opening {
         tx.put(PEOPLE, digest.to_owned(), record);
     }
 
-    /// Whether the digest is that of this value in a field.
+    /// Returns whether `digest` is the digest of this value in `field`.
     fn is_of(&self, field: &Field<'_>, digest: &str) -> bool {
         let salt = hex::decode(&self.salt).ok().filter(|salt| salt.len() == 32);
         salt.is_some_and(|salt| field.digest(&salt, &self.value) == digest)
     }
 }
 
-/// Returns the content of a field with values in place of digests. Deleted values are left out.
+/// Returns a field's content with each digest replaced by its personal value. Deleted values are omitted.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -120,8 +121,8 @@ pub struct PersonalValue {
     value: String,
 }
 
-/// `GET /gov/members/proposals/{proposalId}/personal-data`: the values in place of which a proposal has digests, each with its
-/// salt. Deleted values are left out.
+/// `GET /gov/members/proposals/{proposalId}/personal-data`: returns the personal value and salt behind each digest in a
+/// proposal. Deleted values are omitted.
 ///
 /// # Errors
 /// 404 `ProposalNotFound`.
@@ -141,27 +142,28 @@ pub fn get_of_proposal(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output<
     })
 }
 
-// Digests in place of values.
+// Digests that stand in for personal values.
 
-/// A record with personal data.
+/// The kinds of record that contain personal data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PersonalRecord {
     Invitation,
     Identity,
 }
 
-/// The field that a value belongs to. It is part of the digest, so that a digest cannot be used elsewhere.
+/// Identifies the field that holds a personal value. It is included in the digest, so that a digest cannot be reused in
+/// another field or record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Field<'a> {
     pub(crate) kind: PersonalRecord,
-    /// Id of the record.
+    /// ID of the invitation or identity.
     pub(crate) id: &'a str,
     pub(crate) name: &'a str,
 }
 
 impl Field<'_> {
-    /// Returns the digest of a value: HMAC-SHA-256, with the salt as key, of `["invitation" or "identity", id, name, value]` as
-    /// JSON without white space.
+    /// Computes a personal value's digest: the HMAC-SHA-256, keyed with the salt, of the compact JSON
+    /// `["invitation" or "identity", id, name, value]`.
     fn digest(&self, salt: &[u8], value: &str) -> String {
         let kind = match self.kind {
             PersonalRecord::Invitation => "invitation",
@@ -172,7 +174,7 @@ impl Field<'_> {
     }
 }
 
-/// Whether a record has digests.
+/// Returns whether a record contains any personal data digests.
 pub(crate) fn has_digest(record: &[u8]) -> bool {
     find_digests(record).next().is_some()
 }
@@ -183,7 +185,7 @@ fn is_digest(text: &str) -> bool {
         .is_some_and(|digits| digits.len() == 64 && digits.bytes().all(is_digit))
 }
 
-/// Returns the digests in a text of any format.
+/// Finds the personal data digests in UTF-8 text, regardless of its format.
 fn find_digests(text: &[u8]) -> impl Iterator<Item = &str> {
     let text = std::str::from_utf8(text).unwrap_or_default();
     text.match_indices(PREFIX)
@@ -211,17 +213,18 @@ fn personal_fields(proposal: &Value) -> Vec<(Field<'_>, &str)> {
     found
 }
 
-// Deletion.
+// Deleting unused values.
 
-/// Returns the seqno of the last transaction that may have ended the need for a value; `None` without values. Only decisions
-/// change invitations and identities: each one removes an open proposal, or accepts a new one.
+/// Returns the sequence number of the last transaction that may have made a personal value unnecessary, or `None` if no
+/// values are stored. Invitations and identities change only when a proposal is decided, which either removes an open
+/// proposal or accepts a new one.
 #[must_use]
 pub fn last_change(state: &State) -> Option<u64> {
     let changed = [PROPOSALS, OPEN_PROPOSALS].map(|table| state.changed(table).seqno);
     changed.into_iter().max().filter(|_| !state.is_empty(PEOPLE))
 }
 
-/// Whether [`forget_unused`] would delete something.
+/// Returns whether [`forget_unused`] would delete any value.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -231,8 +234,9 @@ pub fn has_unused(state: State) -> Result<bool> {
     Ok(!tx.is_read_only())
 }
 
-/// Deletes the personal values that are not needed any more: those of removed invitations and identities, of replaced claims and
-/// data, of proposals that were not accepted, and of invitations whose user was removed. Writes nothing if there are none.
+/// Deletes the personal values that are no longer needed. These come from removed invitations and identities, replaced
+/// claims and data, proposals that were not accepted, and invitations whose user was removed. Writes nothing if there
+/// is nothing to delete.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -268,7 +272,7 @@ fn digests_in_use(tx: &mut Tx) -> Result<BTreeSet<String>> {
             .as_ref()
             .and_then(|accepted| accepted.pointer("/userInfo/userId")?.as_str());
         let has_user = answered.contains(&id) || accepted_by.is_some_and(|user| users.contains(user));
-        // The invitation of a removed user stays as a record that it was settled.
+        // A removed user's invitation remains only to record that it was finalised, so its values are not in use.
         if has_user || !tx.has(FINALIZED, id.as_bytes()) {
             tx.entries(&invitation_claims(&id))
                 .iter()
@@ -278,16 +282,16 @@ fn digests_in_use(tx: &mut Tx) -> Result<BTreeSet<String>> {
     Ok(used)
 }
 
-// Values that are sent with a proposal.
+// Personal values submitted with a proposal.
 
-/// Personal values that were sent beside a signed proposal.
+/// Personal values submitted alongside a signed proposal.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct PersonalData {
-    /// Values by digest.
+    /// The values and their salts, keyed by digest.
     values: BTreeMap<String, Opening>,
 }
 
-/// Prints the number of values only.
+/// Prints only the number of values, to avoid exposing personal data.
 impl fmt::Debug for PersonalData {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "PersonalData({})", self.values.len())
@@ -295,10 +299,11 @@ impl fmt::Debug for PersonalData {
 }
 
 impl PersonalData {
-    /// Parses a request, `{proposal, personalData: [{digest, salt, value}]}`, and returns the signed message with the values.
+    /// Parses a request body of the form `{proposal, personalData: [{digest, salt, value}]}`, and returns the signed
+    /// message and the personal values.
     ///
     /// # Errors
-    /// 401 `InvalidAuthenticationInfo` without a signed proposal; 400 `InvalidInput`.
+    /// 401 `InvalidAuthenticationInfo` if the signed proposal is missing; 400 `InvalidInput`.
     pub fn read(input: &Input) -> Result<(Vec<u8>, Self)> {
         let body = records::read_body(input)?;
         let Some(message) = body.text("proposal") else {
@@ -341,17 +346,17 @@ impl PersonalData {
         Ok((message, Self { values }))
     }
 
-    /// Stores the values of a proposal that [`check_proposal`] has accepted.
+    /// Stores the personal values after [`check_proposal`] has validated them.
     pub fn store(&self, tx: &mut Tx) {
         self.values.iter().for_each(|(digest, opening)| opening.put(tx, digest));
     }
 }
 
-/// Checks that each digest in the personal fields of a new proposal has a value: one that was sent with it, or one that is
-/// stored for the same field of the same record. Otherwise nobody could accept the invitation. `payload` is the text of the
-/// proposal.
+/// Checks that every digest in a new proposal's personal fields has a value, either sent with the proposal or already
+/// stored for the same field of the same record. Without the value, no user could accept the invitation. `payload` is
+/// the proposal's raw text.
 ///
-/// Audits do not repeat this check, since it reads a private table.
+/// Audits do not repeat this check, because it reads a private table.
 ///
 /// # Errors
 /// 400 `PersonalDataMissing`, `PersonalDataMismatch` or `InvalidInput`.
@@ -375,7 +380,8 @@ pub fn check_proposal(tx: &mut Tx, payload: &[u8], proposal: &Value, sent: &Pers
                 format!("data.tenantId of {id:?} cannot be a digest because it is compared with token claims.");
             return Err(invalid(message));
         }
-        // The search for digests in use reads the text, not the JSON.
+        // The digest must appear literally, because the search for digests in use scans the raw text without parsing
+        // the JSON.
         if !literal.contains(digest) {
             return Err(invalid(format!(
                 "The digest in {name} of {id:?} must not contain escape sequences."

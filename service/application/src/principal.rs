@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::records::{self, MEMBERS_INFO, USER_IDENTITIES, USERS_CERTS, invalid};
 
-/// Returns whether this is still a member or user. Removed principals have no vote (D14).
+/// Returns whether `principal` is still a registered member or user. Removed principals cannot vote (D14).
 pub(crate) fn is_registered(tx: &mut Tx, principal: &Principal) -> bool {
     let id = principal.id.as_bytes();
     match principal.kind {
@@ -19,7 +19,8 @@ pub(crate) fn is_registered(tx: &mut Tx, principal: &Principal) -> bool {
 /// Parses a list of approvers, `[{approverId, approverIdType}]`.
 ///
 /// # Errors
-/// 400 `InvalidInput` that names the entry. An approver of an unknown kind could never agree (D15).
+/// 400 `InvalidInput`, identifying the invalid entry. An approver of an unknown kind is rejected because it could never
+/// approve (D15).
 pub(crate) fn approvers(list: &Value) -> Result<Vec<Principal>> {
     let Some(list) = list.as_array() else {
         return Err(invalid("approvers must be a list."));
@@ -46,7 +47,7 @@ pub(crate) fn stored_approvers(record: &Value) -> Result<Vec<Principal>> {
     }
 }
 
-/// Returns whether the vote of a member counts: it exists and is no operator.
+/// Returns whether `member` exists and is not an operator, so that its vote counts.
 pub(crate) fn is_counted(tx: &mut Tx, member: &str) -> Result<bool> {
     let info = records::get(tx, MEMBERS_INFO, member.as_bytes())?;
     Ok(info.is_some_and(|info| info.get("member_data").is_none_or(protocol::is_counted)))

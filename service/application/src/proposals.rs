@@ -1,4 +1,5 @@
-//! The Open proposals of the consortium, searched for actions on contracts and documents, and the history of a proposal.
+//! Searches the consortium's Open proposals for actions on contracts and documents, and serves a proposal's state
+//! history.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +15,8 @@ use crate::{
     records::{self, JsonFields, OPEN_PROPOSALS, PROPOSALS, PROPOSALS_INFO},
 };
 
-/// An action that accepts a contract or document: its name, and the names of its arguments for id and content.
+/// Describes a proposal action that accepts a contract or document: the action's name, and the names of its ID and
+/// content arguments.
 #[derive(Clone, Copy)]
 pub(crate) struct AcceptAction {
     action: &'static str,
@@ -37,11 +39,11 @@ pub(crate) const MEMBER_DOCUMENT: AcceptAction = AcceptAction {
 /// A contract or document in an Open proposal.
 pub(crate) struct ProposedContent {
     pub(crate) proposal_id: String,
-    /// The proposed content.
     pub(crate) content: Value,
 }
 
-/// Returns the contracts or documents in Open proposals, by id. If several proposals have the same id, the last one counts.
+/// Returns the contracts or documents in Open proposals, keyed by ID. If several proposals contain the same ID, the
+/// last proposal wins.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -55,7 +57,7 @@ pub(crate) fn proposed(tx: &mut Tx, accept: AcceptAction) -> Result<BTreeMap<Str
     Ok(found)
 }
 
-/// Returns the ids of the Open proposals with an action of this name for a contract.
+/// Returns the IDs of the Open proposals that contain the given action for a contract.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -69,15 +71,14 @@ pub(crate) fn proposals_for(tx: &mut Tx, action: &str, contract: &str) -> Result
     Ok(ids)
 }
 
-/// An Open proposal.
 pub(crate) struct OpenProposal {
     pub(crate) id: String,
-    /// Member id.
+    /// The proposer's member ID.
     pub(crate) proposer: String,
     pub(crate) actions: Vec<Value>,
 }
 
-/// Returns the Open proposals that have no ballot of a member.
+/// Returns the Open proposals on which `member` has not voted.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -106,7 +107,7 @@ pub(crate) fn without_ballot_of(tx: &mut Tx, member: &str) -> Result<Vec<OpenPro
     Ok(found)
 }
 
-/// Returns the texts of the Open proposals.
+/// Returns the raw JSON of every Open proposal.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -120,7 +121,7 @@ pub(crate) fn open_texts(tx: &mut Tx) -> Result<Vec<Bytes>> {
     Ok(texts)
 }
 
-/// Returns the arguments of all actions of this name in Open proposals, with the id of the proposal.
+/// Returns the proposal ID and arguments of every action called `name` in the Open proposals.
 pub(crate) fn open_actions(tx: &mut Tx, name: &str) -> Result<Vec<(String, Value)>> {
     let mut found = Vec::new();
     for (id, _) in tx.entries(OPEN_PROPOSALS) {
@@ -135,9 +136,9 @@ pub(crate) fn open_actions(tx: &mut Tx, name: &str) -> Result<Vec<(String, Value
     Ok(found)
 }
 
-/// Returns whether a proposal can have an action of this name, without parsing it. Unauthenticated callers can read open
-/// proposals, and each member may have megabytes of them: a search takes a small part of the time of parsing. JSON encodes a
-/// letter of a name as itself or as `\u` and digits.
+/// Returns whether a proposal might contain the given action, without parsing it. Unauthenticated callers can trigger
+/// reads of open proposals, each member may have megabytes of them, and a substring search is much faster than parsing.
+/// JSON can also encode a letter as a `\u` escape, so any proposal with such an escape might match.
 fn may_have(proposal: &[u8], action: &str) -> bool {
     std::str::from_utf8(proposal).map_or(true, |text| text.contains(action) || text.contains("\\u"))
 }
@@ -146,13 +147,14 @@ fn text(args: &Value, name: &str) -> Option<String> {
     args.text(name).map(str::to_owned)
 }
 
-/// Returns whether the record of a proposal has the state Open. The index can be outdated.
+/// Returns whether a proposal's own record has the state Open. The index of open proposals can be stale.
 pub(crate) fn is_open(tx: &mut Tx, proposal_id: &[u8]) -> Result<bool> {
     let record = records::get(tx, PROPOSALS_INFO, proposal_id)?;
     Ok(record.is_some_and(|record| record.get("state").is_some_and(|state| state == "Open")))
 }
 
-/// Returns the arguments of the actions of this name. Actions whose name is not a string were not validated and are ignored.
+/// Returns the arguments of the proposal's actions called `name`. Actions whose name is not a string were never
+/// validated, and are ignored.
 fn actions(mut proposal: Value, name: &str) -> impl Iterator<Item = Value> {
     let actions = match proposal.get_mut("actions").map(Value::take) {
         Some(Value::Array(actions)) => actions,
@@ -164,7 +166,7 @@ fn actions(mut proposal: Value, name: &str) -> impl Iterator<Item = Value> {
     })
 }
 
-// The history of states.
+// A proposal's state history.
 
 /// `GET /app/proposals/{proposalId}/historical?from_seqno=&to_seqno=&max_seqno_per_page=`
 pub const HISTORY: HistoryEndpoint = HistoryEndpoint {
@@ -191,10 +193,10 @@ fn location(input: &Input) -> (String, Vec<u8>) {
     (PROPOSALS_INFO.to_owned(), input.param("proposalId").into())
 }
 
-/// Returns a page of states.
+/// Returns a page of a proposal's state history.
 ///
 /// # Errors
-/// As [`authorise`]; 400 `InvalidQueryParameterValue` that names the parameter (D4); an error of the ledger.
+/// Any error from [`authorise`]; 400 `InvalidQueryParameterValue`, identifying the parameter (D4); a ledger error.
 fn respond(tx: &mut Tx, caller: &Caller, input: &Input, writes: &dyn WriteHistory) -> Result<Output, HistoryError> {
     authorise(tx, caller)?;
     let path = format!("/app/proposals/{}/historical", encode(input.param("proposalId")));

@@ -1,6 +1,7 @@
-//! The consent that a question needs from its beginning until its answer is opened.
+//! The consent that a question requires from the time it is started until its answer is opened.
 //!
-//! Audits do not replay this check. It reads private tables, and ledgers of earlier releases have answers that would fail it.
+//! Audits do not replay this check, because it reads private tables, and ledgers from older versions of cgs contain
+//! answers that would fail it.
 
 use std::collections::BTreeSet;
 
@@ -19,14 +20,16 @@ use crate::{
     secrets,
 };
 
-/// The language of the shipped clean room.
+/// The analysis language of the built-in query engine.
 const PEOPLE_1: &str = "people_1";
 
-/// Refuses to begin or answer a question, or to release its answer, while consent to its analysis or to one of its tables is withdrawn,
-/// or the key of one of its tables is deleted. `id` can be that of any result: a result that answers no question passes.
+/// Blocks starting or answering a question, and releasing its answer, while consent to its analysis or to one of its
+/// tables is withdrawn, or while a table's key is deleted. `id` can be any result ID. A result that does not answer a
+/// question always passes.
 ///
 /// # Errors
-/// 403 `UserDocumentRuntimeOptionDisabled` or `TableKeyDeleted`; 503 while an approver has not confirmed a restart or recovery.
+/// 403 `UserDocumentRuntimeOptionDisabled` or `TableKeyDeleted`; 503 while an approver has not confirmed a restart or
+/// recovery.
 pub(crate) fn require_data_consent(tx: &mut Tx, contract: &str, id: &str) -> Result {
     let Some(question) = QuestionRecord::find(tx, contract, id)? else {
         return Ok(());
@@ -34,7 +37,7 @@ pub(crate) fn require_data_consent(tx: &mut Tx, contract: &str, id: &str) -> Res
     let approved = Approved::read(tx, contract, &question.analysis)?;
     let (language, text) = approved.analysis.source();
     let mut names = possible_table_names(language, text);
-    // A parameter can stand for a table.
+    // A parameter value can also be a table name.
     names.extend(question.parameters.values().filter_map(Value::as_str).flat_map(words));
     for name in names {
         require_table_consent(tx, contract, name, &approved)?;
@@ -42,7 +45,7 @@ pub(crate) fn require_data_consent(tx: &mut Tx, contract: &str, id: &str) -> Res
     Ok(())
 }
 
-/// Checks the table with this name, if the contract has one.
+/// Checks the consent and the key for the data table `name`, if the contract has such a table.
 fn require_table_consent(tx: &mut Tx, contract: &str, name: &str, analysis: &Approved) -> Result {
     let id = format!("{contract}.{name}");
     let document = records::get(tx, USER_DOCUMENT.accepted, id.as_bytes())?.unwrap_or_default();
@@ -50,8 +53,8 @@ fn require_table_consent(tx: &mut Tx, contract: &str, name: &str, analysis: &App
     let Some(data) = data.filter(|_| document.text("contractId") == Some(contract)) else {
         return Ok(());
     };
-    // A clean room reads a table only if its owner has accepted the analysis. Other members and users can describe tables too, and
-    // must not be able to block a question that way.
+    // A clean room reads a table only if the table's owner accepted the analysis. Other members and users can also
+    // describe tables, and must not be able to block a question by doing so.
     let mut owners = stored_approvers(&document)?;
     owners.retain(|owner| owner.kind == PrincipalKind::Member && analysis.is_accepted_by(&owner.id));
     if owners.is_empty() {
@@ -73,14 +76,15 @@ fn require_table_consent(tx: &mut Tx, contract: &str, name: &str, analysis: &App
     Ok(())
 }
 
-/// Returns the words of an analysis that could be table names. The service does not parse analyses, so this includes more words than
-/// the clean room reads as tables, and never fewer.
+/// Returns the words in an analysis that could be table names. The service does not parse analyses, so the result is a
+/// superset of the tables that the clean room reads.
 fn possible_table_names<'a>(language: &str, text: &'a str) -> BTreeSet<&'a str> {
     if language != PEOPLE_1 {
         return words(text).collect();
     }
-    // The clean room separates words and lines at more characters than Rust does, such as U+001F, so this splits at every character
-    // that cannot be in `TABLE.COLUMN`. Each line starts with a keyword or with a parameter.
+    // The query engine treats more characters as word and line separators than Rust does, such as U+001F, so split at
+    // every character that cannot occur in `TABLE.COLUMN`. Skip the first term of each line, which is a keyword or a
+    // parameter.
     let is_separator = |c: char| !is_name_char(c) && c != '.';
     text.lines()
         .flat_map(|line| line.split(is_separator).filter(|term| !term.is_empty()).skip(1))
@@ -88,7 +92,7 @@ fn possible_table_names<'a>(language: &str, text: &'a str) -> BTreeSet<&'a str> 
         .collect()
 }
 
-/// Splits text at the characters that a table name cannot contain.
+/// Splits `text` at every character that cannot occur in a table name.
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !is_name_char(c)).filter(|word| !word.is_empty())
 }

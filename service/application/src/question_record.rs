@@ -1,4 +1,4 @@
-//! Records of questions, and how their state follows from the time.
+//! Question records, and how a question's state changes over time.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{Digest, sha256};
@@ -16,10 +16,11 @@ use crate::{
     uptime::Instant,
 };
 
-/// Seconds for which a question waits for a clean room. Then its budgets are free for others.
+/// How long a question waits for a clean room to start it, in seconds. After that it expires and its reserved budget is
+/// freed.
 const SECONDS_TO_BEGIN: i64 = 3600;
 
-/// Seconds for which a clean room that has begun can answer.
+/// How long a clean room has to answer a question after starting it, in seconds.
 const SECONDS_TO_ANSWER: i64 = 7 * 86_400;
 
 /// The state of a question.
@@ -58,37 +59,38 @@ pub(crate) enum Failure {
     BudgetNotCharged,
 }
 
-/// Public record of a question.
+/// A question's public record.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct QuestionRecord {
     pub(crate) state: QuestionState,
-    /// Id of the asker.
+    /// The asker's member ID.
     pub(crate) by: String,
-    /// Id of the document with the analysis.
+    /// ID of the user document that contains the analysis.
     pub(crate) analysis: String,
-    /// SHA-256 of its data, in hexadecimal digits.
+    /// Hex-encoded SHA-256 of the analysis document's data.
     pub(crate) digest: String,
     pub(crate) parameters: Map<String, Value>,
-    /// The signed message, in base64.
+    /// The signed question, in base64.
     pub(crate) request: String,
-    /// When it was asked.
+    /// The time at which the question was asked.
     pub(crate) time: Moment,
-    /// Time since the machine was started at which it was asked.
+    /// The uptime of the node's machine when the question was asked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) uptime: Option<String>,
-    /// When a clean room has begun.
+    /// The time at which a clean room started the question.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) begun: Option<Moment>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) failure: Option<Failure>,
-    /// What the clean room has proven that has answered or failed, and when. For the one that has begun, this is in the record of the charge.
+    /// The attestation details of the clean room that answered or failed the question, with the time. For the clean
+    /// room that started the question, these details are in the charge record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) room: Option<Map<String, Value>>,
 }
 
 impl QuestionRecord {
-    /// Returns the record of a question that is asked now.
+    /// Creates the record for a newly asked question.
     pub(crate) fn new(signed: SignedQuestion, by: &str, request: &[u8], now: &Instant) -> Self {
         Self {
             state: QuestionState::Asked,
@@ -105,12 +107,12 @@ impl QuestionRecord {
         }
     }
 
-    /// Returns when it was asked.
+    /// Returns the point in time at which the question was asked.
     pub(crate) fn asked_at(&self) -> Instant {
         Instant::of_text(self.time, self.uptime.as_deref())
     }
 
-    /// Returns the same question once a clean room has begun.
+    /// Returns a copy of the record, marked as started at `time`.
     pub(crate) fn begun(&self, time: Moment) -> Self {
         Self {
             state: QuestionState::Begun,
@@ -119,7 +121,7 @@ impl QuestionRecord {
         }
     }
 
-    /// Returns whether the same member has asked the same, with another signature perhaps.
+    /// Returns whether both records describe the same question from the same member, ignoring the signature.
     pub(crate) fn is_about_the_same(&self, other: &Self) -> bool {
         self.by == other.by
             && self.analysis == other.analysis
@@ -127,7 +129,7 @@ impl QuestionRecord {
             && self.parameters == other.parameters
     }
 
-    /// Returns the state at a time: a question that waits for too long has expired.
+    /// Returns the question's state at `now`, which is `Expired` if it has waited too long.
     pub(crate) fn state_at(&self, now: &Instant) -> QuestionState {
         let is_open = match self.state {
             QuestionState::Asked => now.is_within(SECONDS_TO_BEGIN, &self.asked_at()),
@@ -140,7 +142,7 @@ impl QuestionRecord {
         if is_open { self.state } else { QuestionState::Expired }
     }
 
-    /// Returns what members and clean rooms may know, which is all but the signature.
+    /// Returns the question's status for members and clean rooms, which omits the signed message.
     pub(crate) fn status(&self, id: &str, now: &Instant) -> QuestionStatus {
         QuestionStatus {
             id: id.to_owned(),
@@ -155,7 +157,7 @@ impl QuestionRecord {
         }
     }
 
-    /// Returns the run that the question asks for.
+    /// Returns the analysis run that the question requests.
     pub(crate) fn run<'a>(&'a self, id: &'a str) -> AskedRun<'a> {
         AskedRun {
             question: id,
@@ -168,7 +170,7 @@ impl QuestionRecord {
         serde_json::from_slice(bytes).map_err(|why| records::invalid_record(table, why))
     }
 
-    /// Reads a question.
+    /// Reads a question, or returns `None` if it does not exist.
     ///
     /// # Errors
     /// 500 if the record is invalid.
@@ -190,7 +192,7 @@ impl QuestionRecord {
         })
     }
 
-    /// Returns all questions of a contract with their ids.
+    /// Returns all of a contract's questions with their IDs.
     ///
     /// # Errors
     /// 500 if a record is invalid.
@@ -203,8 +205,8 @@ impl QuestionRecord {
         Ok(questions)
     }
 
-    /// Returns the questions without an answer. Clean rooms ask for them all the time, and most have one, so of these only the state is
-    /// read.
+    /// Returns the questions that are still awaiting an answer. Clean rooms poll this constantly and most questions are
+    /// already answered, so only the state field of a closed question is parsed.
     ///
     /// # Errors
     /// 500 if a record is invalid.
@@ -230,12 +232,12 @@ impl QuestionRecord {
         Ok(open)
     }
 
-    /// Returns the transaction that has changed a question last.
+    /// Returns the transaction that last changed the question.
     pub(crate) fn written(tx: &mut Tx, contract: &str, id: &str) -> Option<TxId> {
         tx.written(&table(contract), id.as_bytes())
     }
 
-    /// Writes the record, and returns its digest.
+    /// Stores the question's record and returns the record's SHA-256.
     pub(crate) fn write(&self, tx: &mut Tx, contract: &str, id: &str) -> Digest {
         let text = to_js_text(&json!(self));
         let digest = sha256(text.as_bytes());
@@ -244,12 +246,12 @@ impl QuestionRecord {
     }
 }
 
-/// Returns whether a contract has a question with this id.
+/// Returns whether the contract has a question with the given ID.
 pub(crate) fn is_asked(tx: &mut Tx, contract: &str, id: &str) -> bool {
     tx.has(&table(contract), id.as_bytes())
 }
 
-/// Returns the table of the questions of a contract.
+/// Returns the name of the table that holds a contract's questions.
 fn table(contract: &str) -> String {
     format!("{QUESTIONS}{contract}")
 }

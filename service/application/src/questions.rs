@@ -1,19 +1,24 @@
-//! Questions: approved analyses with values, which members ask and clean rooms answer.
+//! Questions: requests from members to run an approved analysis with specific parameter values, which clean rooms
+//! answer.
 //!
-//! 1. A member signs analysis and values ([`ask`]). The service checks who asks, the ranges of the values, and what is left of the budgets,
-//!    less what other questions will take.
-//! 2. A clean room finds the question ([`list_open`]). If it cannot begin, it says why with a code ([`fail`]), and nothing is charged.
-//! 3. It begins ([`begin`]), which charges the budgets, and only then reads a row.
-//! 4. It answers ([`answer()`]). The answer is a result with the id of the question, which its reviewers approve ([`crate::results`]).
+//! 1. A member signs the analysis and the parameter values ([`ask`]). The service checks the asker, the parameter
+//!    ranges, and the remaining budgets minus the amounts reserved for other questions.
+//! 2. A clean room picks up the question ([`list_open`]). If it cannot start, it reports a failure code ([`fail`]) and
+//!    nothing is charged.
+//! 3. The clean room starts the question ([`begin`]), which charges the budgets. Only then does it read any data.
+//! 4. The clean room submits the answer ([`answer()`]). The answer is stored as a result with the question's ID, which
+//!    reviewers must approve ([`crate::results`]).
 //!
-//! **Invariant:** a question is charged once, in the transaction that begins it, and has one answer. So a clean room that was started again
-//! may compute again, and neither a failure nor a lost answer brings a second one for the same amount.
+//! **Invariant:** a question is charged exactly once, in the transaction that starts it, and has at most one answer. A
+//! restarted clean room may therefore repeat the computation, but neither a failure nor a lost response can yield a
+//! second answer for the same charge.
 //!
-//! A question ends by itself (`question_record`), as time is judged for all terms. Consent and terms are asked when it is asked,
-//! begun and answered, so what was withdrawn or has ended meanwhile counts. Until it is begun, its asker must still be one.
-//! Consent to its analysis and its tables is checked again whenever the answer is reviewed, approved or opened (`question_consent`).
-//! Questions do not move to a contract that replaces this one, nor does a recovered service have those that its files lack: they are asked
-//! again.
+//! Questions expire automatically (see `question_record`), using the same notion of time as the contract's terms.
+//! Consent and terms are checked when a question is asked, started and answered, so any withdrawal or expiry in between
+//! takes effect. The asker must remain allowed to ask until the question is started. Consent to the analysis and its
+//! tables is checked again whenever the answer is reviewed, approved or opened (see `question_consent`). Questions do
+//! not carry over to a replacement contract, and a recovered service lacks any that were not in its ledger files. Such
+//! questions must be asked again.
 
 mod answer;
 pub mod audit;
@@ -48,10 +53,10 @@ use crate::{
 };
 pub use answer::answer;
 
-/// Questions of a contract that have no answer yet.
+/// Maximum number of unanswered questions per contract.
 const MAX_OPEN: usize = 100;
 
-/// Longest signed question, in bytes. An analysis has at most 32 parameters.
+/// Maximum size of a signed question, in bytes. An analysis has at most 32 parameters.
 const MAX_REQUEST_BYTES: usize = 48 << 10;
 
 /// A contract's questions.
@@ -69,15 +74,17 @@ pub struct NewQuestion {
     pub request: String,
 }
 
-// The asker.
+// Endpoints for the asker.
 
-/// `PUT /app/contracts/{contractId}/questions/{questionId}`: asks an approved analysis with values, `{request}`. `request` is the signed
-/// question in base64. The same question can be repeated, for example if the response was lost.
+/// `PUT /app/contracts/{contractId}/questions/{questionId}`: asks a question, that is, requests a run of an approved
+/// analysis with parameter values. The body is `{request}`, where `request` is the signed question in base64. The same
+/// question can safely be sent again, for example if the response was lost.
 ///
 /// # Errors
-/// 403 `CallerNotAuthorized`; 400 `InvalidInput` or `QuestionInvalid`; 409 `QuestionAlreadyAsked`; those of the consent and the terms of
-/// the contract and of the document; 403 `NotAsker`, `AnalysisEnded`, `ParameterNotApproved`, `OwnerNotAsked`, `BudgetExhausted`,
-/// `QuestionLimitReached`, `ResultLimitReached`, `ResultTermsMissing` or `ReviewerMissing`; 404 `BudgetNotFound`.
+/// 403 `CallerNotAuthorized`; 400 `InvalidInput` or `QuestionInvalid`; 409 `QuestionAlreadyAsked`; errors from checking
+/// the contract's consent and terms and the document's consent; 403 `NotAsker`, `AnalysisEnded`,
+/// `ParameterNotApproved`, `OwnerNotAsked`, `BudgetExhausted`, `QuestionLimitReached`, `ResultLimitReached`,
+/// `ResultTermsMissing` or `ReviewerMissing`; 404 `BudgetNotFound`.
 pub fn ask(
     tx: &mut Tx,
     caller: &Caller,
@@ -109,15 +116,15 @@ pub fn ask(
     Ok(output.into())
 }
 
-/// 400 `QuestionInvalid`
+/// Builds a 400 `QuestionInvalid` error.
 fn question_invalid(why: String) -> ApiError {
     ApiError::bad_request("QuestionInvalid", format!("The signed question {why}."))
 }
 
-/// Refuses a new question that may not be asked now, or for whose answer there is no room.
+/// Rejects a new question if it is not currently allowed, or if the limits and budgets leave no room for its answer.
 ///
 /// # Errors
-/// As [`ask`].
+/// See [`ask`].
 fn check_new(tx: &mut Tx, lineage: &Lineage, question: &QuestionRecord, now: &Instant) -> Result {
     let contract = lineage.contract.as_str();
     check(tx, lineage, question, now)?;
@@ -127,11 +134,11 @@ fn check_new(tx: &mut Tx, lineage: &Lineage, question: &QuestionRecord, now: &In
     spending::check_left(tx, lineage, &amounts, &reserved)
 }
 
-/// Refuses a question that may not be asked now, or begun: by the approval of its analysis, by its asker and values, or because no answer
-/// could reach its recipients.
+/// Checks that a question may currently be asked or started: its analysis is approved, its asker and parameter values
+/// are allowed, and an answer could reach the recipients.
 ///
 /// # Errors
-/// As [`ask`].
+/// See [`ask`].
 fn check(tx: &mut Tx, lineage: &Lineage, question: &QuestionRecord, now: &Instant) -> Result {
     let contract = lineage.contract.as_str();
     let approved = Approved::read(tx, contract, &question.analysis)?;
@@ -148,10 +155,10 @@ fn check(tx: &mut Tx, lineage: &Lineage, question: &QuestionRecord, now: &Instan
     results::check_answerable(tx, contract)
 }
 
-/// Returns what the questions that wait for a clean room will charge.
+/// Returns the total budget amounts reserved by questions that are still waiting for a clean room.
 ///
 /// # Errors
-/// 403 `QuestionLimitReached` if there are too many; 500 if a record is invalid.
+/// 403 `QuestionLimitReached` if there are too many unanswered questions; 500 if a record is invalid.
 fn reserved(tx: &mut Tx, contract: &str, now: &Instant) -> Result<Amounts> {
     let open = QuestionRecord::open(tx, contract, now)?;
     if open.len() >= MAX_OPEN {
@@ -177,10 +184,10 @@ fn reserved(tx: &mut Tx, contract: &str, now: &Instant) -> Result<Amounts> {
     Ok(reserved)
 }
 
-/// `GET /app/contracts/{contractId}/questions`: the questions of a contract and what became of them.
+/// `GET /app/contracts/{contractId}/questions`: lists a contract's questions with their states.
 ///
 /// # Errors
-/// As [`authorise`].
+/// Any error from [`authorise`].
 pub fn list_questions(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Questions>> {
     authorise(tx, caller)?;
     let contract = input.param("contractId");
@@ -196,13 +203,13 @@ pub fn list_questions(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Out
     Output::of(&Questions { value })
 }
 
-// The clean room.
+// Endpoints for the clean room.
 
-/// `POST /app/contracts/{contractId}/questions`: the questions that have no answer yet, for a clean room that meets the policy of the
-/// contract. Nothing is recorded, so it may ask often.
+/// `POST /app/contracts/{contractId}/questions`: lists the unanswered questions for a clean room that meets the
+/// contract's policy. Nothing is written to the ledger, so clean rooms can poll frequently.
 ///
 /// # Errors
-/// Those of evidence.
+/// Evidence errors.
 pub fn list_open(
     tx: &mut Tx,
     caller: &Caller,
@@ -218,12 +225,14 @@ pub fn list_open(
     Ok(Output::of(&Questions { value })?.into())
 }
 
-/// `POST /app/contracts/{contractId}/questions/{questionId}/begin`: charges the budgets for a question, and returns what
-/// [`charges::run_analysis`] returns. Repeated, it charges nothing, and says so. The clean room signs `{}`.
+/// `POST /app/contracts/{contractId}/questions/{questionId}/begin`: starts a question by charging its budgets, and
+/// returns the same response as [`charges::run_analysis`]. A repeated request charges nothing and is marked as a
+/// repeat. The clean room signs `{}`.
 ///
 /// # Errors
-/// Those of evidence and of the signature; 404 `QuestionNotFound`; 409 `QuestionAnswered`, `QuestionFailed` or `QuestionExpired`; as
-/// [`ask`], since what has changed since then counts; 403 `TableKeyDeleted`.
+/// Evidence and signature errors; 404 `QuestionNotFound`; 409 `QuestionAnswered`, `QuestionFailed` or
+/// `QuestionExpired`; the errors of [`ask`], whose checks are repeated against the current state; 403
+/// `TableKeyDeleted`.
 pub fn begin(
     tx: &mut Tx,
     caller: &Caller,
@@ -252,11 +261,11 @@ pub fn begin(
     }
 }
 
-/// `POST /app/contracts/{contractId}/questions/{questionId}/fail`: says why a clean room cannot begin with a question, with a code that
-/// all members read. Nothing is charged. The clean room signs `{code}`.
+/// `POST /app/contracts/{contractId}/questions/{questionId}/fail`: records why a clean room cannot start a question, as
+/// a failure code that all members can read. Nothing is charged. The clean room signs `{code}`.
 ///
 /// # Errors
-/// As [`begin`]; 400 `InvalidInput` for another code; 409 `QuestionBegun`.
+/// Any error from [`begin`]; 400 `InvalidInput` for an unknown failure code; 409 `QuestionBegun`.
 pub fn fail(
     tx: &mut Tx,
     caller: &Caller,
@@ -293,7 +302,7 @@ pub fn fail(
     settle(tx, context, &request, id, failed, &now)
 }
 
-/// Records how a clean room has ended a question, with what it has proven.
+/// Records that a clean room answered or failed a question, together with the clean room's attestation details.
 fn settle(
     tx: &mut Tx,
     context: &AttestedContext,
@@ -311,7 +320,7 @@ fn settle(
     Ok(output.into())
 }
 
-/// 409: the question has ended.
+/// Builds the 409 error for a question that has been answered, has failed or has expired.
 fn is_over(id: &str, state: QuestionState) -> ApiError {
     let (code, what) = match state {
         QuestionState::Answered => ("QuestionAnswered", "has already been answered"),

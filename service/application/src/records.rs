@@ -1,4 +1,4 @@
-//! JSON records in tables, the bodies of requests and responses, and the names of tables.
+//! Table names, and helpers for JSON records in tables and for request and response bodies.
 
 use std::{borrow::Cow, collections::BTreeMap, fmt::Display};
 
@@ -18,51 +18,54 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, value::RawValue};
 
-/// Contract id to `{data, terms?}`: the draft, which stays after the contract is accepted.
+/// Maps a contract ID to its draft, `{data, terms?}`. The draft is retained after the contract is accepted.
 pub const CONTRACTS: &str = "public:contracts";
 
-/// Contract id to the record of its last release; earlier records are read from the ledger.
+/// Maps a contract ID to its latest key release record. Older records are read from the ledger.
 pub const RELEASES: &str = "public:cgs.releases";
 
-/// Contract id to the record of its last charge; earlier records are read from the ledger.
+/// Maps a contract ID to its latest budget charge record. Older records are read from the ledger.
 pub const CHARGES: &str = "public:cgs.charges";
 
-/// Contract id to the last deletion of a secret, `{secretId, id, idType}`; earlier ones are in the ledger.
+/// Maps a contract ID to its latest secret deletion, `{secretId, id, idType}`. Older deletions are in the ledger.
 pub const DELETED_SECRETS: &str = "public:cgs.deleted_secrets";
 
-/// Prefix of the tables, one for each contract, from the id of a result to `{state, commitment, decisions}`.
+/// Name prefix of the per-contract tables that map a result ID to `{state, commitment, decisions}`.
 pub const RESULTS: &str = "public:cgs.results-";
 
-/// Contract id to the record of the last step of a result; earlier steps are read from the ledger.
+/// Maps a contract ID to the record of the latest step on any of its results. Older steps are read from the ledger.
 pub const RESULT_STEPS: &str = "public:cgs.result_steps";
 
-/// Prefix of the tables, one for each contract, from the id of a question to `{state, by, analysis, digest, parameters, request, time,
-/// uptime?, begun?, failure?, room?}`.
+/// Name prefix of the per-contract tables that map a question ID to `{state, by, analysis, digest, parameters, request,
+/// time, uptime?, begun?, failure?, room?}`.
 pub const QUESTIONS: &str = "public:cgs.questions-";
 
-/// User id (`oid` of the token, or `sub` of an issuer without `oid`) to `{accountType, invitationId?, data:{tenantId, …}}`,
-/// where the tenant beside a `sub` is the issuer.
+/// Maps a user ID to `{accountType, invitationId?, data:{tenantId, …}}`. The user ID is the token's `oid`. For an
+/// issuer without `oid`, the user ID is `sub` and `tenantId` is the issuer.
 pub const USER_IDENTITIES: &str = "public:ccf.gov.user_identities";
 
-/// Invitation id to `{accountType}`.
+/// Maps an invitation ID to `{accountType}`.
 pub(crate) const INVITATIONS: &str = "public:ccf.gov.user_invitations";
 
-/// Ids of the invitations that were turned into users.
+/// The IDs of the invitations that have been finalised into user identities.
 pub(crate) const FINALIZED: &str = "public:ccf.gov.accepted_user_invitations";
 
-/// Invitation id to `{status, userInfo}`, for accepted invitations.
+/// Maps the ID of an accepted invitation to `{status, userInfo}`.
 pub(crate) const ACCEPTANCES: &str = "public:user_invitations_info";
 
-/// Contract and limit to what was released: `{total, since?, window?, inWindow?, uptime?}`. Limits with `perSeconds` have the last four.
-/// Contract and budget to what was charged: `{spent}`, in thousandths.
+/// Table of usage counters.
+///
+/// - For a contract and limit, the key releases so far: `{total, since?, window?, inWindow?, uptime?}`. Only limits
+///   with `perSeconds` have the last four fields.
+/// - For a contract and budget, the amount charged so far: `{spent}`, in thousandths.
 pub const BUDGETS: &str = "public:cgs.budgets";
 
-/// Returns the table of an invitation's claims: name to accepted values.
+/// Returns the name of the table that maps each of an invitation's claims to its allowed values.
 pub(crate) fn invitation_claims(id: &str) -> String {
     format!("{INVITATIONS}-{id}")
 }
 
-/// Returns the JSON record of a key.
+/// Reads and parses the JSON record stored under `key`.
 ///
 /// # Errors
 /// 500 if the value is not JSON.
@@ -70,15 +73,15 @@ pub(crate) fn get(tx: &mut Tx, table: &str, key: &[u8]) -> Result<Option<Value>>
     tx.get(table, key).map(|bytes| parse(table, &bytes)).transpose()
 }
 
-/// Parses a value of a table.
+/// Parses a table value as JSON.
 ///
 /// # Errors
-/// 500 if it is not JSON: only the service writes these tables.
+/// 500 if the value is not JSON. This is an internal error because only the service writes these tables.
 pub(crate) fn parse(table: &str, bytes: &Bytes) -> Result<Value> {
     serde_json::from_slice(bytes).map_err(|why| invalid_record(table, why))
 }
 
-/// Moves a required string out of a record. It is not copied, since it may be secret.
+/// Moves a required string field out of a record. The string may be secret, so it is not copied.
 ///
 /// # Errors
 /// 500 if the field is missing or not a string.
@@ -89,36 +92,37 @@ pub(crate) fn take_text(record: &mut Value, table: &str, name: &str) -> Result<S
     }
 }
 
-/// 500: a table holds a record that the service does not write.
+/// Builds the 500 error for a record that the service could not have written.
 pub(crate) fn invalid_record(table: &str, why: impl Display) -> ApiError {
     ApiError::internal(format!("invalid record in {table}: {why}"))
 }
 
-/// Returns the id of the transaction that last wrote a key, which is the version of its record.
+/// Returns a record's version, which is the ID of the transaction that last wrote it.
 pub(crate) fn version(tx: &mut Tx, table: &str, id: &str) -> Option<String> {
     tx.written(table, id.as_bytes()).map(|written| written.to_string())
 }
 
-/// Decodes a key or a plain text value.
+/// Decodes a table key or a plain text value as UTF-8, replacing invalid sequences.
 pub(crate) fn lossy(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// Encodes two strings as one key without collisions: the length of the first in four bytes, big-endian, then both (D9).
+/// Encodes two strings as a collision-free key: the length of `first` as four big-endian bytes, followed by both
+/// strings (D9).
 pub(crate) fn composite_key(first: &str, second: &str) -> Vec<u8> {
     let length = u32::try_from(first.len()).unwrap_or(u32::MAX);
     [&length.to_be_bytes(), first.as_bytes(), second.as_bytes()].concat()
 }
 
-/// Fields of a record, each as JSON text. Text that the service has written is copied to responses unchanged, since contracts can be
-/// long and are read often.
+/// A record's fields, each held as raw JSON. Contracts can be large and are read often, so JSON that the service wrote
+/// is copied into responses without being re-serialised.
 pub(crate) struct RawObject<'a>(BTreeMap<String, Cow<'a, RawValue>>);
 
 impl<'a> RawObject<'a> {
-    /// Reads a record that the service has written to `table`.
+    /// Splits a record that the service wrote to `table` into its fields.
     ///
     /// # Errors
-    /// 500 if it is not a JSON object.
+    /// 500 if the record is not a JSON object.
     pub(crate) fn read(table: &str, bytes: &'a [u8]) -> Result<Self> {
         let fields: BTreeMap<String, &'a RawValue> =
             serde_json::from_slice(bytes).map_err(|why| invalid_record(table, why))?;
@@ -126,19 +130,20 @@ impl<'a> RawObject<'a> {
         Ok(Self(fields.collect()))
     }
 
-    /// Parses a field; `None` if it is absent.
+    /// Parses a field, or returns `None` if it is absent.
     pub(crate) fn get(&self, name: &str) -> Option<Value> {
         serde_json::from_str(self.0.get(name)?.get()).ok()
     }
 
-    /// Copies a field into a response; `None` if it is absent.
+    /// Copies a field's raw JSON for use in a response, or returns `None` if it is absent.
     pub(crate) fn stored<T>(&self, name: &str) -> Option<Stored<T>> {
         Some(self.0.get(name)?.clone().into_owned().into())
     }
 }
 
 impl From<&Value> for RawObject<'_> {
-    /// Converts JSON that a client has written, which JavaScript would format differently. Only objects have fields.
+    /// Converts client-supplied JSON, reformatting each field as JavaScript would. A value that is not an object has no
+    /// fields.
     fn from(value: &Value) -> Self {
         let fields = value.as_object().into_iter().flatten();
         let text = |value: &Value| Cow::Owned(Stored::<Value>::from(value).into());
@@ -146,9 +151,9 @@ impl From<&Value> for RawObject<'_> {
     }
 }
 
-// Fields of JSON request bodies.
+// Reading fields from JSON request bodies.
 
-/// Parses a body that must be JSON and not `null`, on which the reference fails.
+/// Parses a JSON request body. `null` is rejected, because Azure CGS fails on it too.
 ///
 /// # Errors
 /// 400 `InvalidInput` (D4).
@@ -165,22 +170,22 @@ pub(crate) fn truthy_field<'a>(body: &'a Value, name: &str) -> Option<&'a Value>
     body.get(name).filter(|value| is_truthy(value))
 }
 
-/// Returns the string in a field.
+/// Returns the value of the request field `name` as a string.
 ///
 /// # Errors
-/// 400 `InvalidInput` that names the field.
+/// 400 `InvalidInput`, identifying the field, if the value is not a string.
 pub(crate) fn text<'a>(value: &'a Value, name: &str) -> Result<&'a str> {
     value
         .as_str()
         .ok_or_else(|| invalid(format!("{name} must be a string.")))
 }
 
-/// 400 `InvalidInput`: the input has the wrong form (D4).
+/// Builds the 400 `InvalidInput` error for malformed input (D4).
 pub(crate) fn invalid(message: impl Into<String>) -> ApiError {
     ApiError::bad_request("InvalidInput", message)
 }
 
-// The application itself.
+// The application's version endpoint.
 
 /// The application's identity.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
@@ -197,7 +202,8 @@ pub struct Application {
     pub node_measurement: String,
 }
 
-/// `GET /app/version`: open to every caller, even before the service is open, since invited members check it then.
+/// `GET /app/version`: reports the application's name, version and build. Any caller can use it, even before the
+/// service is open, because that is when invited members check it.
 ///
 /// # Errors
 /// None.

@@ -1,4 +1,5 @@
-//! Reminds members to prove that they can open their recovery share. `governance` records the proofs.
+//! Reminders for members to run a recovery drill, which proves that they can decrypt their recovery share. `governance`
+//! records the proofs.
 
 use crypto::{Certificate, sha256};
 use handler::Result;
@@ -8,13 +9,14 @@ use protocol::{Rehearsal, tables::RECOVERY_REHEARSALS};
 
 use crate::records::{self, JsonFields};
 
-/// Seconds after which a member is reminded: eleven months.
+/// Time after a member's last recovery drill at which it is reminded, in seconds (about eleven months).
 const REMIND_AFTER: i64 = 335 * 86_400;
 
-/// Seconds after which the members of a new service are reminded. Its certificate tells when it began.
+/// Time after a service's creation at which members get their first reminder, in seconds. The creation time is taken
+/// from the service certificate.
 const FIRST_AFTER: i64 = 30 * 86_400;
 
-/// Returns when a member has last shown that its present key opens its share, in seconds since 1970.
+/// Returns when a member last proved that its current key decrypts its recovery share, in seconds since the Unix epoch.
 fn last(tx: &mut Tx, member: &str) -> Result<Option<i64>> {
     let Some(record) = tx.get(RECOVERY_REHEARSALS, member.as_bytes()) else {
         return Ok(None);
@@ -26,7 +28,8 @@ fn last(tx: &mut Tx, member: &str) -> Result<Option<i64>> {
     Ok(is_valid.then_some(rehearsal.at))
 }
 
-/// Returns whether a member has a recovery share and should rehearse with it. `now` is in seconds since 1970.
+/// Returns whether a member holds a recovery share and is due for a recovery drill. `now` is in seconds since the Unix
+/// epoch.
 pub(crate) fn is_due(tx: &mut Tx, member: &str, now: i64) -> Result<bool> {
     let issued = tx.get(tables::RECOVERY_SHARES, &UNIT_KEY);
     let issued = issued.and_then(|issued| RecoveryShares::from_json(&issued).ok());
@@ -51,7 +54,7 @@ mod tests {
 
     const HOLDER: &str = "active";
 
-    /// Returns a service in which one member has a share, and has rehearsed on the first day of 1970.
+    /// Sets up a service in which one member holds a recovery share and completed a recovery drill at the Unix epoch.
     fn rehearsed() -> Tx {
         let mut tx = world();
         let shares = json!({ "encrypted_shares": { HOLDER: "" }, "wrapped_latest_ledger_secret": "" });

@@ -1,4 +1,4 @@
-//! Records of results: the state of each one, and the steps that led to it.
+//! The public records of results: each result's state, and the steps that led to it.
 
 use crypto::{Digest, sha256};
 use handler::{ApiError, Result, to_js_text};
@@ -35,7 +35,7 @@ impl ResultState {
     }
 }
 
-/// Content of a decision.
+/// A reviewer's verdict on a result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Verdict {
@@ -43,28 +43,29 @@ pub(crate) enum Verdict {
     Reject,
 }
 
-/// Signed decision of a reviewer.
+/// A reviewer's signed decision.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Decision {
     pub(crate) member_id: String,
     pub(crate) decision: Verdict,
-    /// The signed message, in base64.
+    /// The signed decision message, in base64.
     pub(crate) request: String,
 }
 
-/// Public record of a result.
+/// A result's public record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ResultRecord {
     pub(crate) state: ResultState,
-    /// HMAC-SHA-256 of the description, in hexadecimal digits. The key is private, so that nobody can guess the text.
+    /// Hex-encoded HMAC-SHA-256 of the result's description. The HMAC key is private, so the description cannot be
+    /// found by guessing.
     pub(crate) commitment: String,
-    /// In the order of the ledger.
+    /// The reviewers' decisions, in ledger order.
     pub(crate) decisions: Vec<Decision>,
 }
 
 impl ResultRecord {
-    /// Returns the record of a result without decisions.
+    /// Creates the record for a pending result with no decisions.
     pub(crate) fn new(commitment: String) -> Self {
         Self {
             state: ResultState::Pending,
@@ -73,10 +74,10 @@ impl ResultRecord {
         }
     }
 
-    /// Reads the record of a result.
+    /// Reads a result's record, or returns `None` if it does not exist.
     ///
     /// # Errors
-    /// 500 if it is invalid.
+    /// 500 if the record is invalid.
     pub(crate) fn find(tx: &mut Tx, contract: &str, id: &str) -> Result<Option<Self>> {
         let table = table(contract);
         tx.get(&table, id.as_bytes())
@@ -102,32 +103,31 @@ impl ResultRecord {
         serde_json::from_slice(bytes).map_err(|why| records::invalid_record(table, why))
     }
 
-    /// Writes the record.
     pub(crate) fn write(&self, tx: &mut Tx, contract: &str, id: &str) {
         tx.put(&table(contract), id.to_owned(), to_js_text(&json!(self)));
     }
 
-    /// Returns the ids of the reviewers who have approved.
+    /// Returns the IDs of the reviewers that have approved.
     pub(crate) fn approvals(&self) -> impl Iterator<Item = &str> {
         let approvals = self.decisions.iter().filter(|one| one.decision == Verdict::Approve);
         approvals.map(|one| one.member_id.as_str())
     }
 }
 
-/// Returns the table of the results of a contract.
+/// Returns the name of the public table for a contract's results.
 pub(crate) fn table(contract: &str) -> String {
     format!("{RESULTS}{contract}")
 }
 
-/// Kind of a step.
+/// The kind of step in a result's lifecycle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Action {
     Announced,
-    /// A reviewer has fetched its share.
+    /// A reviewer fetched its share.
     Reviewed,
     Approved,
     Rejected,
-    /// A recipient or reviewer has received the key.
+    /// A recipient or reviewer received the result key.
     Opened,
 }
 
@@ -155,8 +155,8 @@ impl Action {
     }
 }
 
-/// Record of a step, without private data. Its digest is the claims digest of its transaction, except for an announcement,
-/// which has a release record.
+/// The public record of a result step, which contains no private data. Its digest is the transaction's claims digest,
+/// except for an announcement, which uses its key release record instead.
 #[derive(Debug, Clone)]
 pub(crate) struct RecordedStep {
     contract: String,
@@ -164,8 +164,8 @@ pub(crate) struct RecordedStep {
 }
 
 impl RecordedStep {
-    /// Creates the record of a step. `record` is that of the result after it; `by` is `None` for a clean room. `time` is the one by
-    /// which the terms of the contract were judged.
+    /// Creates the record of a step. `record` is the result's record after the step, `by` is `None` for a clean room,
+    /// and `time` is the time at which the contract's terms were evaluated.
     pub(crate) fn new(
         (contract, id): (&str, &str),
         action: Action,
@@ -192,7 +192,7 @@ impl RecordedStep {
         &self.contract
     }
 
-    /// Writes the record and returns its digest.
+    /// Stores the step record and returns its SHA-256.
     pub(crate) fn write(&self, tx: &mut Tx) -> Digest {
         tx.put(RESULT_STEPS, self.contract.clone(), self.text.clone());
         sha256(self.text.as_bytes())

@@ -1,20 +1,21 @@
-//! Results of clean rooms, which leave only after the reviewers named in the terms of the contract have approved them.
+//! Clean room results, which are released only after the reviewers listed in the contract's terms approve them.
 //!
-//! 1. A clean room announces a result ([`announce`]): name, digest, size and a summary. The service draws the key to encrypt the
-//!    file with, gives it to the clean room, and keeps it only in a form that the shares of the reviewers open (`split_key`).
-//!    Each share is encrypted to the certificate of its reviewer.
-//! 2. A reviewer fetches its share ([`review()`]), and with it the key of the file.
-//! 3. Reviewers sign their decisions ([`approve`], [`reject`]). An approval hands over the share. One rejection is final.
-//! 4. After enough approvals, the shares open the key, and recipients get it ([`open`]).
+//! 1. A clean room announces a result ([`announce`]) with its name, digest, size and summary. The service generates the
+//!    file's encryption key and gives it to the clean room. The service stores the key only in a form that needs the
+//!    reviewers' shares to decrypt (`split_key`). Each share is encrypted to its reviewer's certificate.
+//! 2. A reviewer fetches its share ([`review()`]), together with the file's key.
+//! 3. Reviewers sign their decisions ([`approve`], [`reject`]). An approval hands the reviewer's share to the service.
+//!    A single rejection is final.
+//! 4. After enough approvals, the shares reconstruct the key, and the recipients can fetch it ([`open`]).
 //!
-//! The answer to a question is such a result, too: the clean room gives its content to the service, which encrypts and keeps it
-//! (`content`).
+//! The answer to a question is also a result. In that case the clean room sends the content to the service, which
+//! encrypts and stores it (`content`).
 //!
-//! Each step is a transaction: it checks the consent to the execution of the contract, and writes a record whose digest is in
+//! Each step is one transaction, which checks consent to execute the contract and writes a record whose digest is in
 //! the receipt.
 //!
-//! **Invariant:** before enough reviewers have approved, nothing that the service stores opens the key. So neither its operator
-//! nor the holders of recovery shares can release a result early.
+//! **Invariant:** until enough reviewers have approved, the key cannot be recovered from anything that the service
+//! stores. Neither the service's operator nor the holders of recovery shares can release a result early.
 
 mod access;
 mod announcement;
@@ -49,7 +50,7 @@ pub(crate) use content::{announce_answer, check_answerable, is_announced, is_ans
 pub use review::{ResultApproval, ResultKeyRequest, ResultRejection, SealedShare, approve, open, reject, review};
 
 impl ResultRecord {
-    /// Adds a decision. One rejection is final.
+    /// Adds a reviewer's decision and updates the result's state. A single rejection is final.
     fn decide(&mut self, decision: Decision, terms: &ResultTerms) {
         self.decisions.push(decision);
         self.state = if self.decisions.iter().any(|one| one.decision == Verdict::Reject) {
@@ -67,7 +68,7 @@ impl ResultRecord {
         };
     }
 
-    /// Returns what every member and user may know about a result.
+    /// Returns the part of a result's status that every member and user may see.
     fn status(&self, tx: &mut Tx, (contract, id): (&str, &str), terms: &ResultTerms) -> ResultStatus {
         let rejected = self.decisions.iter().find(|one| one.decision == Verdict::Reject);
         ResultStatus {
@@ -85,8 +86,8 @@ impl ResultRecord {
         }
     }
 
-    /// Returns whether a principal may read description and file. A reviewer who may not look early reads them once no approval but
-    /// its own is missing.
+    /// Returns whether `reader` may read the result's description and file. A reviewer that is not allowed early access
+    /// can read them once its own approval is the only one missing.
     fn admits(&self, terms: &ResultTerms, reader: &Principal) -> bool {
         match self.state {
             ResultState::Approved => terms.is_reviewer(reader) || terms.recipients.contains(reader),
@@ -95,17 +96,17 @@ impl ResultRecord {
         }
     }
 
-    /// Returns whether no approval but that of this reviewer is missing.
+    /// Returns whether this reviewer's approval is the only one still needed.
     fn needs_only(&self, terms: &ResultTerms, reviewer: &Principal) -> bool {
         let others = self.approvals().filter(|id| *id != reviewer.id).count();
         terms.is_reviewer(reviewer) && others + 1 >= terms.needed()
     }
 }
 
-// Endpoints for readers.
+// Endpoints for reading results.
 
-/// `GET /app/contracts/{contractId}/resultsteps?from_seqno=&to_seqno=&max_seqno_per_page=`: the steps of all results of a
-/// contract, oldest first, each with its transaction.
+/// `GET /app/contracts/{contractId}/resultsteps?from_seqno=&to_seqno=&max_seqno_per_page=`: lists the steps of all of a
+/// contract's results, oldest first, each with its transaction.
 pub const HISTORY: HistoryEndpoint = HistoryEndpoint {
     location,
     respond,
@@ -176,11 +177,11 @@ pub struct Results {
     value: Vec<ResultStatus>,
 }
 
-/// `GET /app/contracts/{contractId}/results`: the results of a contract and their states. Those that the caller may read have
-/// their name.
+/// `GET /app/contracts/{contractId}/results`: lists a contract's results and their states. A result's name is included
+/// only if the caller may read the result.
 ///
 /// # Errors
-/// As [`authorise`].
+/// Any error from [`authorise`].
 pub fn list_results(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Results>> {
     authorise(tx, caller)?;
     let contract = input.param("contractId");
@@ -202,15 +203,16 @@ pub fn list_results(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
     Output::of(&Results { value })
 }
 
-/// Returns the results that a member or user has to review or can open, as items of its inbox. Those of contracts that were
-/// replaced are left out, since nothing is released under them.
+/// Returns inbox items for the results that a member or user must review or can open. Results under replaced contracts
+/// are omitted, because nothing is released under those contracts.
 ///
 /// # Errors
 /// 500 if a record is invalid.
 pub(crate) fn awaiting(tx: &mut Tx, reader: &Principal) -> Result<Vec<Value>> {
     let mut items = Vec::new();
     for (contract, record) in tx.entries(CONTRACT_TERMS) {
-        // A contract that cannot be read has no results, and must not hide those of others.
+        // Skip a contract whose terms cannot be parsed. It has no results, and must not hide the results of other
+        // contracts.
         let Ok(record) = records::parse(CONTRACT_TERMS, &record) else {
             continue;
         };
@@ -248,12 +250,13 @@ pub(crate) fn awaiting(tx: &mut Tx, reader: &Principal) -> Result<Vec<Value>> {
     Ok(items)
 }
 
-/// `POST /app/contracts/{contractId}/results/{resultId}`: the state of a result, for members, users and clean rooms of the
-/// contract. Reviewers, and recipients once it is approved, also get the description, the key of its commitment, and the
-/// reasons of the reviewers. The description of an answer is withheld while consent to its analysis or tables is withdrawn.
+/// `POST /app/contracts/{contractId}/results/{resultId}`: returns a result's state to members, users and the contract's
+/// clean rooms. Reviewers, and recipients after approval, also receive the description, the commitment key and the
+/// reviewers' reasons. An answer's description is withheld while consent to its analysis or tables is withdrawn.
 ///
 /// # Errors
-/// As [`authorise`]; without credentials those of evidence; 403 `ResultTermsMissing`, 404 `ResultNotFound`.
+/// Any error from [`authorise`]; evidence errors for a caller without credentials; 403 `ResultTermsMissing`, 404
+/// `ResultNotFound`.
 pub fn get_result(
     tx: &mut Tx,
     caller: &Caller,
@@ -268,7 +271,8 @@ pub fn get_result(
     let mut result = record.status(tx, (contract, id), &terms);
     if !is_clean_room && record.admits(&terms, &caller.principal()) {
         let private = PrivateRecord::read(tx, contract, id)?;
-        // The description contains the digest of an answer, from which a reader could find a short answer by trying values.
+        // The description contains the answer's digest, from which a reader could recover a short answer by brute
+        // force.
         if question_consent::require_data_consent(tx, contract, id).is_ok() {
             result.description = Some(private.description);
             result.salt = Some(private.salt);
@@ -282,10 +286,10 @@ fn location(input: &Input) -> (String, Vec<u8>) {
     (RESULT_STEPS.to_owned(), input.param("contractId").into())
 }
 
-/// Returns a page of steps.
+/// Returns a page of result steps.
 ///
 /// # Errors
-/// As [`authorise`]; 400 `InvalidQueryParameterValue` that names the parameter; an error of the ledger.
+/// Any error from [`authorise`]; 400 `InvalidQueryParameterValue`, identifying the parameter; a ledger error.
 fn respond(tx: &mut Tx, caller: &Caller, input: &Input, writes: &dyn WriteHistory) -> Result<Output, HistoryError> {
     authorise(tx, caller)?;
     let path = format!("/app/contracts/{}/resultsteps", encode(input.param("contractId")));

@@ -1,5 +1,5 @@
-//! Runtime options of contracts, of documents and of the service, which principals enable and disable or the consortium
-//! votes.
+//! Runtime options for contracts, documents and the service. Some options are enabled and disabled by individual
+//! principals, and others are set by a vote of the consortium.
 
 use std::collections::BTreeMap;
 
@@ -22,14 +22,14 @@ use crate::{
 
 const DOCUMENT_NOT_ACCEPTED: &str = "UserDocumentNotAccepted";
 
-// Options of a contract. Every member can disable the execution; logging and telemetry are voted.
+// Contract options. Any member can disable execution, whereas logging and telemetry are set by vote.
 
-/// `POST /app/contracts/{contractId}/runtimeoptions/{option}/status`: the status of an option, for clean rooms, members and
-/// users. Consent that is reported to a clean room is recorded (D33).
+/// `POST /app/contracts/{contractId}/runtimeoptions/{option}/status`: returns a contract option's status to a clean
+/// room, member or user. Reporting consent to a clean room is recorded in the ledger (D33).
 ///
 /// # Errors
-/// As [`crate::authorise`]; without credentials those of evidence, 401 (D12) or 400 `AttestationMissing`; 400
-/// `InvalidOption`.
+/// Any error from [`crate::authorise`]; for a caller without credentials, evidence errors, 401 (D12) or 400
+/// `AttestationMissing`; 400 `InvalidOption`.
 pub fn get_contract_option(
     tx: &mut Tx,
     caller: &Caller,
@@ -59,7 +59,8 @@ pub fn get_contract_option(
     Ok(report_consent(tx, context, &request, item, last_change, output)?)
 }
 
-/// `POST /app/contracts/{contractId}/runtimeoptions/{option}/enable`
+/// `POST /app/contracts/{contractId}/runtimeoptions/{option}/enable`: grants the caller's consent to execute a
+/// contract.
 ///
 /// # Errors
 /// 403 `CallerNotAuthorized` (D17), `NotParty` or `ContractEnded`, 400 `InvalidOption`, `InvalidInput` or
@@ -68,10 +69,11 @@ pub fn enable_contract(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Ou
     set_contract_status(tx, caller, input, true)
 }
 
-/// `POST /app/contracts/{contractId}/runtimeoptions/{option}/disable`
+/// `POST /app/contracts/{contractId}/runtimeoptions/{option}/disable`: withdraws the caller's consent to execute a
+/// contract.
 ///
 /// # Errors
-/// As [`enable_contract`], but a withdrawal has no precondition.
+/// The same as [`enable_contract`], except that a withdrawal has no precondition.
 pub fn disable_contract(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output> {
     set_contract_status(tx, caller, input, false)
 }
@@ -104,7 +106,8 @@ fn set_contract_status(tx: &mut Tx, caller: &Caller, input: &Input, enabled: boo
     Ok(Output::empty())
 }
 
-/// Refuses a caller who is no party, and a contract that was replaced: consent goes on under its successor.
+/// Rejects a consent change if the caller is not a party, or if the contract has been replaced, because consent then
+/// belongs to the successor.
 fn check_terms(tx: &mut Tx, contract: &str, caller: &Caller) -> Result {
     let in_force = InForce::read(tx, contract)?;
     if let Some(successor) = in_force.replaced_by {
@@ -120,7 +123,7 @@ fn check_terms(tx: &mut Tx, contract: &str, caller: &Caller) -> Result {
     }
 }
 
-/// Returns the option in the path. Deprecated paths without one (D29) refer to the execution.
+/// Returns the option from the request path. The deprecated routes without an option (D29) mean `execution`.
 fn option(input: &Input) -> &str {
     match input.param("option") {
         "" => EXECUTION,
@@ -128,7 +131,7 @@ fn option(input: &Input) -> &str {
     }
 }
 
-// Options of the service.
+// Service options.
 
 const OPTIONS: [&str; 6] = [
     "autoapprove-constitution-proposal",
@@ -139,10 +142,10 @@ const OPTIONS: [&str; 6] = [
     "members-only-governance",
 ];
 
-/// `POST /app/runtimeoptions/{option}/status`: the voted status of an option of the service.
+/// `POST /app/runtimeoptions/{option}/status`: returns the voted status of a service option.
 ///
 /// # Errors
-/// As [`authorise`]; 400 `InvalidOption`.
+/// Any error from [`authorise`]; 400 `InvalidOption`.
 pub fn get_service_option(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<OptionStatus>> {
     authorise(tx, caller)?;
     let option = input.param("option");
@@ -156,7 +159,7 @@ pub fn get_service_option(tx: &mut Tx, caller: &Caller, input: &Input) -> Result
     Output::of(&OptionStatus::voted(status, None))
 }
 
-// Options of a user document, which each of its approvers can disable.
+// User document options, which any of the document's approvers can disable.
 
 const OPTION_STATUS: StatusTable = StatusTable {
     table: DOCUMENT_CONSENT,
@@ -165,12 +168,12 @@ const OPTION_STATUS: StatusTable = StatusTable {
 
 const DOCUMENT_DISABLED: &str = "UserDocumentRuntimeOptionDisabled";
 
-/// `POST /app/contracts/{contractId}/userdocuments/{documentId}/runtimeoptions/{option}/status`: the status of an option, for
-/// clean rooms, members and users. Consent that is reported to a clean room is recorded (D33).
+/// `POST /app/contracts/{contractId}/userdocuments/{documentId}/runtimeoptions/{option}/status`: returns a document
+/// option's status to a clean room, member or user. Reporting consent to a clean room is recorded in the ledger (D33).
 ///
 /// # Errors
-/// As [`crate::authorise`]; without credentials those of evidence, 401 (D12) or 400 `AttestationMissing`; 400
-/// `InvalidUserDocumentRuntimeOption` or `ContractIdMismatch`.
+/// Any error from [`crate::authorise`]; for a caller without credentials, evidence errors, 401 (D12) or 400
+/// `AttestationMissing`; 400 `InvalidUserDocumentRuntimeOption` or `ContractIdMismatch`.
 pub fn get_document_option(
     tx: &mut Tx,
     caller: &Caller,
@@ -197,7 +200,8 @@ pub fn get_document_option(
     Ok(report_consent(tx, context, &request, item, last_change, output)?)
 }
 
-/// Returns the contract whose policy a clean room must meet: that of the path, else (D29) that of the document.
+/// Returns the contract whose policy a clean room must meet: the contract in the path or, for a deprecated route
+/// without one (D29), the document's contract.
 fn requested_contract(tx: &mut Tx, input: &Input, document: &str) -> Result<String> {
     match input.param("contractId") {
         "" => {
@@ -226,10 +230,11 @@ fn document_status(tx: &mut Tx, input: &Input, document: &str, option: &str) -> 
     }
 }
 
-/// Returns an accepted document of a contract, if its approvers allow its use.
+/// Returns one of a contract's accepted user documents, provided that its approvers consent to its use.
 ///
 /// # Errors
-/// 403 `UserDocumentNotAccepted` or `UserDocumentRuntimeOptionDisabled`, 400 `ContractIdMismatch`, 503 `ServiceResuming`.
+/// 403 `UserDocumentNotAccepted` or `UserDocumentRuntimeOptionDisabled`, 400 `ContractIdMismatch`, 503
+/// `ServiceResuming`.
 pub(crate) fn require_document_consent(tx: &mut Tx, contract: &str, document: &str) -> Result<Value> {
     let Some(accepted) = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())? else {
         return Err(ApiError::forbidden(DOCUMENT_NOT_ACCEPTED, not_accepted(document)));
@@ -243,7 +248,7 @@ pub(crate) fn require_document_consent(tx: &mut Tx, contract: &str, document: &s
     Ok(accepted)
 }
 
-/// Returns whether a principal approves an accepted document, and is not known to have withdrawn its consent.
+/// Returns whether `principal` is an approver of an accepted document and is not known to have withdrawn its consent.
 pub(crate) fn approver_consents(tx: &mut Tx, document: &str, accepted: &Value, principal: &Principal) -> bool {
     let in_force = InForce::read(tx, contract_of(accepted));
     let successors = in_force.map(|in_force| in_force.former_parties).unwrap_or_default();
@@ -257,10 +262,11 @@ pub(crate) fn approver_consents(tx: &mut Tx, document: &str, accepted: &Value, p
     statuses.disabled().all(|approver| approver != *principal)
 }
 
-/// Parties of a contract that go on under another id, by their earlier ones.
+/// Maps a party's former ID to its current ID.
 type Successors = BTreeMap<String, String>;
 
-/// Returns why an accepted document may not be used, although its approvers consent.
+/// Returns the error that blocks the use of an accepted document regardless of consent, if an approver has yet to
+/// confirm a restart or recovery.
 fn document_obstacle(
     tx: &mut Tx,
     document: &str,
@@ -272,7 +278,7 @@ fn document_obstacle(
     unconfirmed_members::obstacle(tx, &format!("UserDocument {document}"), is_approver)
 }
 
-/// Returns whether all approvers of an accepted document consent to an option.
+/// Returns the status of a document option, which is enabled only if no registered approver has disabled it.
 fn approvers_consent(tx: &mut Tx, document: &str, option: &str, successors: &Successors) -> Result<OptionStatus> {
     let mut statuses = StatusMap::read(tx, &OPTION_STATUS, &document_key(document, option))?;
     statuses.follow(successors);
@@ -284,8 +290,8 @@ fn approvers_consent(tx: &mut Tx, document: &str, option: &str, successors: &Suc
     Ok(OptionStatus::unless_disabled(disabled_by, DOCUMENT_DISABLED, &text))
 }
 
-/// Returns the approvers of an accepted document. A party of its contract that goes on under another id is an approver under that one:
-/// what it has approved stays in use, and it can stop it.
+/// Returns an accepted document's approvers under their current IDs. A party whose ID has changed is an approver under
+/// its new ID, so the documents that it approved stay usable and it can still withdraw consent.
 fn approvers_now(accepted: &Value, successors: &Successors) -> Result<Vec<Principal>> {
     let mut approvers = stored_approvers(accepted)?;
     for approver in approvers.iter_mut().filter(|one| one.kind == PrincipalKind::Member) {
@@ -296,19 +302,21 @@ fn approvers_now(accepted: &Value, successors: &Successors) -> Result<Vec<Princi
     Ok(approvers)
 }
 
-/// `POST /app/contracts/{contractId}/userdocuments/{documentId}/runtimeoptions/{option}/enable`
+/// `POST /app/contracts/{contractId}/userdocuments/{documentId}/runtimeoptions/{option}/enable`: grants the caller's
+/// consent to a document option.
 ///
 /// # Errors
-/// As [`authorise_write`]; 400 `UserDocumentNotAccepted` or `ApproversNotFound`, 403 `NotUserDocumentApprover`, 400
-/// `InvalidUserDocumentRuntimeOption` or `InvalidInput`; 412 `PreconditionFailed` (D56).
+/// Any error from [`authorise_write`]; 400 `UserDocumentNotAccepted` or `ApproversNotFound`, 403
+/// `NotUserDocumentApprover`, 400 `InvalidUserDocumentRuntimeOption` or `InvalidInput`; 412 `PreconditionFailed` (D56).
 pub fn enable_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output> {
     set_document_status(tx, caller, input, true)
 }
 
-/// `POST /app/contracts/{contractId}/userdocuments/{documentId}/runtimeoptions/{option}/disable`
+/// `POST /app/contracts/{contractId}/userdocuments/{documentId}/runtimeoptions/{option}/disable`: withdraws the
+/// caller's consent to a document option.
 ///
 /// # Errors
-/// As [`enable_document`], but a withdrawal has no precondition.
+/// The same as [`enable_document`], except that a withdrawal has no precondition.
 pub fn disable_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output> {
     set_document_status(tx, caller, input, false)
 }
@@ -347,7 +355,8 @@ fn set_document_status(tx: &mut Tx, caller: &Caller, input: &Input, enabled: boo
     Ok(Output::empty())
 }
 
-/// Returns the key of a status map. No option has an underscore, so the last one separates the two parts.
+/// Returns the table key for a document option's status map. Option names contain no underscore, so the last underscore
+/// separates the document ID from the option.
 fn document_key(document: &str, option: &str) -> String {
     format!("{document}_{option}")
 }
@@ -364,7 +373,8 @@ fn check_option(option: &str) -> Result {
     Err(ApiError::bad_request("InvalidUserDocumentRuntimeOption", message))
 }
 
-/// Refuses a path with the id of another contract than that of the document. Deprecated paths have none (D29).
+/// Rejects a request whose path specifies a contract other than the document's contract. Deprecated routes have no
+/// contract ID (D29).
 fn check_contract(requested: &str, accepted: &Value) -> Result {
     let contract = contract_of(accepted);
     if contract == requested || requested.is_empty() {

@@ -1,5 +1,5 @@
-//! Forms of JSON that is kept as it was sent or stored. These types only describe it: handlers have their own checks, whose texts
-//! are those of the reference.
+//! Schema types for JSON that is kept exactly as it was sent or stored. These types only describe the JSON. Handlers
+//! validate it themselves, using the same error messages as Azure CGS.
 
 use std::{borrow::Cow, collections::BTreeMap};
 
@@ -16,7 +16,7 @@ pub struct AcceptedClaims(pub BTreeMap<String, Vec<PlainValue>>);
 #[derive(JsonSchema)]
 pub struct Labels(pub BTreeMap<String, PlainValue>);
 
-/// A text, a number or a boolean.
+/// A JSON string, number or boolean.
 pub enum PlainValue {}
 
 impl JsonSchema for PlainValue {

@@ -1,8 +1,9 @@
-//! Sealed text of contracts (`terms.sealed`): only parties and clean rooms of the contract read it.
+//! Sealed contract text (`terms.sealed`), which only the contract's parties and clean rooms can read.
 //!
-//! The text is in a private table. Draft, proposal, ballots and the accepted contract have a commitment in its place,
-//! `{"sealed": "…"}`: HMAC-SHA-256 under a random key over the contract's id, terms and text. The id and the terms are part of
-//! it, so that the commitment cannot be proposed for other parties, who would then read the text.
+//! The text is stored in a private table. The draft, proposal, ballots and accepted contract contain a commitment in
+//! its place, `{"sealed": "…"}`. The commitment is an HMAC-SHA-256, under a random key, of the contract's ID, terms and
+//! text. Including the ID and terms prevents the commitment from being proposed with different parties, who could then
+//! read the text.
 
 use crypto::{Zeroizing, hmac_sha256};
 use handler::{ApiError, Caller, Input, Output, Request, Result, to_js_text};
@@ -20,9 +21,9 @@ use crate::{
     terms,
 };
 
-/// Private table: contract id to `{document, salt}`.
+/// Private table that maps a contract ID to `{document, salt}`.
 const TEXTS: &str = "sealed_texts";
-/// Records are padded to a multiple of this length, since the ledger shows the length of private data.
+/// Records are padded to a multiple of this many bytes, because the ledger reveals the length of private data.
 const BLOCK: usize = 4096;
 
 /// A commitment that replaces a sealed text in drafts, proposals and ballots.
@@ -32,12 +33,12 @@ pub struct Commitment {
     commitment: String,
 }
 
-/// `PUT /app/contracts/{contractId}/text`: writes a draft whose text is sealed, `{data, terms, version?}`. Responds with the
-/// commitment.
+/// `PUT /app/contracts/{contractId}/text`: writes a draft with sealed text, given `{data, terms, version?}`, and
+/// responds with the commitment.
 ///
 /// # Errors
-/// 403 `CallerNotAuthorized` or `NotParty`, 405 `ContractAlreadyAccepted`, 400 `InvalidInput`, `DataMissing`, `InvalidTerms` or
-/// `TermsNotSupported`, 409 `ContractAlreadyExists` or `ContractProposed`, 412 `PreconditionFailed`.
+/// 403 `CallerNotAuthorized` or `NotParty`, 405 `ContractAlreadyAccepted`, 400 `InvalidInput`, `DataMissing`,
+/// `InvalidTerms` or `TermsNotSupported`, 409 `ContractAlreadyExists` or `ContractProposed`, 412 `PreconditionFailed`.
 pub fn put_text(
     tx: &mut Tx,
     caller: &Caller,
@@ -76,12 +77,13 @@ pub fn put_text(
     Ok(Output::of(&Commitment { commitment })?.into())
 }
 
-/// `POST /app/contracts/{contractId}/text`: the sealed text for its parties, `{document, salt}`, and wrapped for clean rooms of
-/// the contract once it is accepted. `document` is the JSON text that the commitment is about, `{contractId, terms, data}`.
+/// `POST /app/contracts/{contractId}/text`: returns the sealed text to a party as `{document, salt}`. Once the contract
+/// is accepted, its clean rooms can also fetch the text, wrapped for their key. `document` is the JSON text that the
+/// commitment covers, `{contractId, terms, data}`.
 ///
 /// # Errors
-/// As [`authorise`]; 403 `NotParty`; 404 `ContractNotFound` or `ContractNotSealed`; for clean rooms those of evidence, 400
-/// `EncryptionMissing`, 403 `ContractNotAccepted` or `ContractDisabled`.
+/// Any error from [`authorise`]; 403 `NotParty`; 404 `ContractNotFound` or `ContractNotSealed`. For clean rooms:
+/// evidence errors, 400 `EncryptionMissing`, 403 `ContractNotAccepted` or `ContractDisabled`.
 pub fn get_text(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
     let id = input.param("contractId");
     if is_clean_room(caller) {
@@ -104,15 +106,16 @@ pub fn get_text(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut Attes
     if caller.policy != handler::CallerPolicy::MemberCert
         || !parties.is_some_and(|parties| parties.iter().any(is_party))
     {
-        // An unsealed contract has no text here, for any caller.
+        // If the contract is not sealed, report that instead of `NotParty`, regardless of the caller.
         text(tx, id)?;
         return Err(terms::not_party(&caller.id, id, "read the sealed text").into());
     }
     Ok(Output::json(&text(tx, id)?).into())
 }
 
-/// Checks a draft that is written in the clear. One with `terms.sealed` must repeat the stored commitment and terms, as clients
-/// do that send back what they have read. Removes the text of a draft that is not sealed any more.
+/// Checks a draft that is submitted in plaintext. A draft with `terms.sealed` must repeat the stored commitment and
+/// terms unchanged, as clients do when they send back what they read. If the draft is no longer sealed, its sealed text
+/// is removed.
 ///
 /// # Errors
 /// 400 `TextNotSealed`; 409 `ContractProposed`.
@@ -136,14 +139,14 @@ pub(crate) fn check_draft(tx: &mut Tx, id: &str, data: &Value, terms: Option<&Va
     Ok(())
 }
 
-/// Removes the text of a draft, if it is sealed.
+/// Removes a draft's sealed text, if it has any.
 pub(crate) fn remove(tx: &mut Tx, id: &str) {
     if tx.has(TEXTS, id.as_bytes()) {
         tx.remove(TEXTS, id.to_owned());
     }
 }
 
-/// Refuses another text while the members vote on the commitment to this one.
+/// Rejects changes to the sealed text while the members are voting on its commitment.
 fn check_not_proposed(tx: &mut Tx, id: &str) -> Result {
     if !proposed(tx, proposals::CONTRACT)?.contains_key(id) {
         return Ok(());
@@ -159,13 +162,13 @@ fn is_sealed(terms: &Value) -> bool {
     terms.get("sealed") == Some(&Value::Bool(true))
 }
 
-/// Returns `{document, salt}`.
+/// Reads a contract's sealed text as `{document, salt}`.
 fn text(tx: &mut Tx, id: &str) -> Result<Value> {
     let message = || format!("Contract '{id}' has no sealed text. To read the contract, use POST /app/contracts/{id}.");
     let record = tx
         .get(TEXTS, id.as_bytes())
         .ok_or_else(|| ApiError::not_found("ContractNotSealed", message()))?;
-    // The text of the parser could quote the record.
+    // Discard the parser's error message, which could quote the sealed text.
     let record: Map<String, Value> =
         serde_json::from_slice(&record).map_err(|_| records::invalid_record(TEXTS, "malformed JSON"))?;
     Ok(record.into())

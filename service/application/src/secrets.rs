@@ -1,7 +1,8 @@
-//! Secrets: stored by members, users and clean rooms, listed by id, released to clean rooms only.
+//! Secrets. Members, users and clean rooms can store them, and their IDs can be listed, but their values are released
+//! only to clean rooms.
 //!
-//! The id of a secret is the id of its owner, an underscore, and its name. Clients store secrets before they create the
-//! contract, so the contract need not exist (D26).
+//! A secret's ID is its owner's ID, an underscore and its name. Clients store secrets before they create the contract,
+//! so the contract does not have to exist (D26).
 
 use std::collections::BTreeSet;
 
@@ -26,12 +27,12 @@ use crate::{
     withdrawals::{Grant, Precondition},
 };
 
-/// Longest secret, in UTF-16 code units, as in the reference.
+/// Maximum length of a secret, in UTF-16 code units, matching Azure CGS.
 pub(crate) const MAX_UNITS: usize = 25_600;
-/// Owner of the secrets that clean rooms store.
+/// The owner ID of secrets stored by clean rooms.
 pub(crate) const CLEAN_ROOM: &str = "cleanroom";
 
-/// Encoding of secrets that are not text, in their records and in requests.
+/// The `encoding` value that marks a binary secret, in both records and requests.
 pub(crate) const BASE64: &str = "base64";
 
 /// A secret ID.
@@ -75,13 +76,14 @@ pub enum NewSecret {
     Signed(WithSignedData),
 }
 
-/// `PUT /app/contracts/{contractId}/secrets/{secretName}`: stores a secret. With `{value}` it replaces an earlier one of the same
-/// id; with `{valueIfAbsent}` it does not, and changes nothing if the value is the same. With the `encoding` `base64` pods receive
-/// the encoded bytes; other clean rooms always receive the value.
+/// `PUT
+/// /app/contracts/{contractId}/secrets/{secretName}`: stores a secret. `{value}` replaces any existing secret with the same ID. `{valueIfAbsent}`
+/// never replaces a secret, and succeeds without a change if the stored value is the same. If `encoding` is `base64`,
+/// pods receive the decoded bytes. Other clean rooms always receive the value as it was stored.
 ///
 /// # Errors
-/// As [`authorise_write`]; without credentials those of evidence and of the signature, 401 (D12) or 400
-/// `AttestationMissing`; 403 `SecretOwnerNotSupported` (D9), 400 `InvalidInput` (D4), `ValueMissing` (D26) or
+/// Any error from [`authorise_write`]; for a caller without credentials, evidence and signature errors, 401 (D12) or
+/// 400 `AttestationMissing`; 403 `SecretOwnerNotSupported` (D9), 400 `InvalidInput` (D4), `ValueMissing` (D26) or
 /// `ValueTooLarge`; 409 `SecretExists`; 412 `PreconditionFailed` (D56).
 pub fn put_secret(
     tx: &mut Tx,
@@ -114,8 +116,8 @@ pub fn put_secret(
     Ok(Output::of(&SecretId::new(id))?.into())
 }
 
-/// Writes the record of a secret, unless the secret was replaced or deleted after the caller read the service (D56). A request whose
-/// value is stored already succeeds, so that a client can repeat it after a lost response.
+/// Writes a secret's record, unless the secret was replaced or deleted after the caller last read the service state
+/// (D56). The request succeeds if the same value is already stored, so that a client can retry after a lost response.
 ///
 /// # Errors
 /// 400 `InvalidInput` for a malformed precondition; 412 `PreconditionFailed`.
@@ -131,7 +133,7 @@ pub(crate) fn store(tx: &mut Tx, input: &Input, id: &str, record: &Value) -> Res
     let table = table(contract);
     let record = to_js_text(record);
     if let Err(stale) = precondition.check(last_change, &format!("The secret '{id}' was stored or deleted")) {
-        // Compares digests, so that the duration reveals nothing about the stored value.
+        // Compare digests, so that timing reveals nothing about the stored value.
         let stored = tx.get(&table, id.as_bytes()).map(|stored| crypto::sha256(&stored));
         let is_repeated = stored == Some(crypto::sha256(record.as_bytes()));
         return if is_repeated { Ok(()) } else { Err(stale) };
@@ -140,7 +142,7 @@ pub(crate) fn store(tx: &mut Tx, input: &Input, id: &str, record: &Value) -> Res
     Ok(())
 }
 
-/// Returns whether the owner has deleted a secret, and has not stored it again.
+/// Returns whether the owner has deleted a secret and not stored it again.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -152,17 +154,17 @@ pub(crate) fn is_deleted(tx: &mut Tx, contract: &str, id: &str) -> Result<bool> 
     Ok(was_deleted && !lineage.iter().any(|contract| tx.has(&table(contract), id.as_bytes())))
 }
 
-/// Returns whether clean rooms of the contract receive this value as the secret already. One that was stored without its encoding
-/// is not the same for pods.
+/// Returns whether the contract's clean rooms already receive `value` for this secret. A value that was stored without
+/// its encoding does not count, because pods would receive different bytes.
 ///
 /// # Errors
-/// 409 `SecretExists` if they receive another one.
+/// 409 `SecretExists` if the secret has a different value.
 fn has_value(tx: &mut Tx, contract: &str, id: &str, (value, is_encoded): (&str, bool)) -> Result<bool> {
     for contract in terms::lineage(tx, contract)? {
         let Some(record) = records::get(tx, &table(&contract), id.as_bytes())? else {
             continue;
         };
-        // Digests, so that the time of the comparison tells nothing.
+        // Compare digests, so that timing reveals nothing about the stored value.
         let stored = record.text("value").unwrap_or_default();
         if crypto::sha256(stored.as_bytes()) == crypto::sha256(value.as_bytes()) {
             return Ok(!is_encoded || record.get("encoding").is_some());
@@ -176,16 +178,16 @@ fn has_value(tx: &mut Tx, contract: &str, id: &str, (value, is_encoded): (&str, 
     Ok(false)
 }
 
-/// `POST /app/contracts/{contractId}/secrets/{secretId}`: releases a secret to a clean room that meets the policy of the
-/// contract or that of the delegate `secrets/{secretId}`.
+/// `POST /app/contracts/{contractId}/secrets/{secretId}`: releases a secret to a clean room that meets the contract's
+/// policy or the policy of the `secrets/{secretId}` delegate.
 ///
 /// # Errors
-/// Those of evidence; 400 `EncryptionMissing`, 404 `SecretNotFound`, 403 `ContractDisabled`, `NotParty`, and those of the terms
-/// of the contract.
+/// Evidence errors; 400 `EncryptionMissing`; 404 `SecretNotFound`; 403 `ContractDisabled` or `NotParty`; errors from
+/// checking the contract's terms.
 pub fn get_secret(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
     let request = AttestedRequest::read(caller, input)?;
     request.require_encryption_key()?;
-    // `PUT` and `POST` share the path parameter: here it is a whole id.
+    // `PUT` and `POST` share the `secretName` path parameter, but here it holds the full secret ID.
     let contract = input.param("contractId");
     let id = input.param("secretName");
     let verified = request.verify(tx, context, contract, Some(DelegateName { kind: "secrets", id }))?;
@@ -203,11 +205,12 @@ pub fn get_secret(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut Att
     release(tx, context, &verified, item, move || Ok(value))
 }
 
-/// Returns a secret with its table. A contract also has the secrets of those that it replaced, unless it has one of the same id.
+/// Returns the table that holds a secret, and the secret's record. A contract inherits the secrets of the contracts
+/// that it replaced, unless it has its own secret with the same ID.
 ///
 /// # Errors
-/// 404 `SecretNotFound`; 403 `NotParty` if the terms of the contract keep the secret from its clean rooms; 503 `ServiceResuming` if
-/// its owner is leaving, and has not confirmed the last restart.
+/// 404 `SecretNotFound`; 403 `NotParty` if the contract's terms withhold the secret from its clean rooms; 503
+/// `ServiceResuming` if the secret's owner is being removed and has not confirmed the last restart.
 pub(crate) fn find(tx: &mut Tx, contract: &str, id: &str) -> Result<(String, Value)> {
     for contract in terms::lineage(tx, contract)? {
         let table = table(&contract);
@@ -222,7 +225,8 @@ pub(crate) fn find(tx: &mut Tx, contract: &str, id: &str) -> Result<(String, Val
     Err(not_found(id))
 }
 
-/// Returns why a secret is not released now; `None` unless its owner is leaving, and has not confirmed the last restart.
+/// Returns the error that blocks a secret's release if its owner is being removed and has not confirmed the last
+/// restart, or `None` if nothing blocks it.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -231,10 +235,11 @@ pub(crate) fn owner_obstacle(tx: &mut Tx, id: &str) -> Result<Option<ApiError>> 
     unconfirmed_members::obstacle(tx, &format!("Secret '{id}'"), is_owner)
 }
 
-/// `GET /app/contracts/{contractId}/secrets`: the ids of the secrets of a contract, and of those that it replaced.
+/// `GET /app/contracts/{contractId}/secrets`: lists the IDs of a contract's secrets, including the secrets inherited
+/// from contracts that it replaced.
 ///
 /// # Errors
-/// As [`authorise`].
+/// Any error from [`authorise`].
 pub fn list_secrets(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<List<SecretId>>> {
     authorise(tx, caller)?;
     let mut ids = BTreeSet::new();
@@ -249,11 +254,12 @@ pub fn list_secrets(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
     })
 }
 
-/// `POST /app/contracts/{contractId}/secrets/{secretName}/delete`: deletes a secret of the caller, also from the contracts that this
-/// one has replaced, whose secrets its clean rooms receive too. The deletion is recorded in public.
+/// `POST /app/contracts/{contractId}/secrets/{secretName}/delete`: deletes one of the caller's secrets. The secret is
+/// also deleted from the contracts that this contract replaced, because it would otherwise be inherited from them. The
+/// deletion is recorded in a public table.
 ///
 /// # Errors
-/// As [`authorise_write`]; 403 `SecretOwnerNotSupported` (D9), 404 `SecretNotFound`.
+/// Any error from [`authorise_write`]; 403 `SecretOwnerNotSupported` (D9), 404 `SecretNotFound`.
 pub fn delete_secret(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<SecretId>> {
     authorise_write(tx, caller)?;
     let contract = input.param("contractId");
@@ -270,7 +276,8 @@ pub fn delete_secret(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outp
     if !is_found {
         return Err(not_found(&id));
     }
-    // A delayed request could also store the secret under a replaced contract, from which this one would inherit it.
+    // Record the withdrawal for replaced contracts too. Otherwise a delayed request could store the secret under one of
+    // them, and this contract would inherit it.
     for contract in &lineage {
         Grant::Secret { contract, id: &id }.record_withdrawal(tx);
     }
@@ -280,12 +287,12 @@ pub fn delete_secret(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outp
     Output::of(&SecretId::new(id))
 }
 
-/// Returns the ids of the secrets of a contract, without those of contracts that it replaced.
+/// Returns the IDs of a contract's own secrets, excluding secrets inherited from replaced contracts.
 pub(crate) fn ids(tx: &mut Tx, contract: &str) -> BTreeSet<String> {
     drafts::ids(tx, &table(contract))
 }
 
-/// Returns the ids under which secrets were stored. These contracts need not exist (D26).
+/// Returns the contract IDs under which secrets have been stored. These contracts do not have to exist (D26).
 pub(crate) fn contracts(tx: &Tx) -> Vec<String> {
     let prefix = table("");
     let contracts = tx.base().map_names().filter_map(|name| name.strip_prefix(&prefix));
@@ -299,14 +306,14 @@ fn not_found(id: &str) -> ApiError {
     )
 }
 
-/// Returns the private table of the secrets of a contract. The suffix is the whole contract id and the key is the whole secret
-/// id, so secrets cannot collide (D9).
+/// Returns the name of the private table for a contract's secrets. The suffix is the full contract ID and the key is
+/// the full secret ID, so secrets cannot collide (D9).
 pub(crate) fn table(contract: &str) -> String {
     format!("secrets-{contract}")
 }
 
-/// Returns the prefix of the ids of a caller's secrets. Token issuers choose the ids of their users, so ids that could produce
-/// the prefix of another owner are refused (D9, D15).
+/// Returns the owner prefix for the IDs of the caller's secrets. Token issuers choose their users' IDs, so a user ID
+/// that could imitate another owner's prefix is rejected (D9, D15).
 pub(crate) fn owner(caller: &Caller) -> Result<&str> {
     let id = caller.id.as_str();
     if caller.policy != CallerPolicy::Jwt || !(id.contains('_') || id == CLEAN_ROOM || crypto::is_sha256(id)) {
@@ -442,7 +449,7 @@ mod tests {
         assert_eq!(list(&mut tx, "c"), r#"{"value":[]}"#);
     }
 
-    /// Clean rooms also receive the secrets of the contracts that theirs has replaced.
+    /// A contract's clean rooms also receive the secrets of the contracts that it replaced.
     #[test]
     fn a_deleted_secret_does_not_come_back_from_a_replaced_contract() {
         let mut tx = world();
@@ -494,7 +501,7 @@ mod tests {
             tx.get("secrets-c", b"active_s").unwrap(),
             r#"{"value":"/w==","encoding":"base64"}"#
         );
-        // An earlier release has stored only the value.
+        // Older versions of cgs stored only the value, without its encoding.
         tx.put("secrets-c", "active_s", r#"{"value":"/w=="}"#);
         put(&mut tx, &member("active"), "s", body).unwrap();
         let stored = tx.get("secrets-c", b"active_s").unwrap();

@@ -13,26 +13,27 @@ use crate::{
     records,
 };
 
-/// Key of the current key pair in the table of a service key.
+/// The table key under which a service key's current key pair is stored.
 const CURRENT: &[u8] = b"signingKey";
 
-/// A signing key of the service. The consortium enables and rotates it by vote; a member then has the service generate it.
+/// Describes one of the service's signing keys. The consortium enables and rotates the key by vote, and a member then
+/// asks the service to generate it.
 pub(crate) struct ServiceKey {
-    /// Table of voted settings (public).
+    /// The public table that holds the voted settings.
     pub(crate) settings: &'static str,
-    /// Table of key pairs (private).
+    /// The private table that holds the key pairs.
     pub(crate) table: &'static str,
-    /// Code and text of the refusal while the key is not enabled.
+    /// Error code and message to return while the key is not enabled.
     pub(crate) not_enabled: (&'static str, &'static str),
-    /// Text of the refusal while no key pair is generated.
+    /// Error message to return until a key pair has been generated.
     pub(crate) not_generated: &'static str,
 }
 
-/// A generated key pair of a [`ServiceKey`].
+/// A key pair generated for a [`ServiceKey`].
 pub(crate) struct KeyPair {
     pub(crate) kid: String,
     pub(crate) public_pem: String,
-    /// Id of the voted request that the key pair was generated for.
+    /// ID of the voted request for which the key pair was generated.
     pub(crate) request: String,
     table: &'static str,
     private_pem: Zeroizing<String>,
@@ -52,17 +53,17 @@ pub struct GeneratedKey {
 }
 
 impl ServiceKey {
-    /// Returns whether the key is enabled.
+    /// Returns whether the members have voted to enable the key.
     pub(crate) fn is_enabled(&self, tx: &mut Tx) -> bool {
         self.setting(tx, b"enabled").as_deref() == Some("true")
     }
 
-    /// Returns a voted setting.
+    /// Reads one of the key's voted settings.
     pub(crate) fn setting(&self, tx: &mut Tx, name: &[u8]) -> Option<String> {
         tx.get(self.settings, name).map(|text| records::lossy(&text))
     }
 
-    /// Returns the current key pair, if one is generated. A compromised one does not count.
+    /// Returns the current key pair, or `None` if none has been generated or it is compromised.
     ///
     /// # Errors
     /// 500 if the record is invalid.
@@ -72,17 +73,18 @@ impl ServiceKey {
         Ok(pair.filter(|pair| !self.is_compromised(tx, &pair.request)))
     }
 
-    /// Returns whether the members have voted that the key pair of a request is compromised, and all before it.
+    /// Returns whether the members have voted the key pair generated for `request` compromised. Such a vote also covers
+    /// every older key pair.
     pub(crate) fn is_compromised(&self, tx: &mut Tx, request: &str) -> bool {
         let number = |request: &str| request.parse::<u64>().unwrap_or_default();
         let since = self.setting(tx, b"compromisedBefore");
         since.is_some_and(|since| number(request) < number(&since))
     }
 
-    /// Parses the record of a key pair.
+    /// Parses a key pair's stored record.
     ///
     /// # Errors
-    /// 500 if it is invalid.
+    /// 500 if the record is invalid.
     pub(crate) fn parse(&self, mut record: Value) -> Result<KeyPair> {
         let mut text = |name: &str| records::take_text(&mut record, self.table, name);
         Ok(KeyPair {
@@ -103,7 +105,7 @@ impl ServiceKey {
             .ok_or_else(|| ApiError::new(405, "SigningKeyNotAvailable", self.not_generated))
     }
 
-    /// Authorises a member to have the key pair generated, and returns the id of the voted request.
+    /// Checks that the caller may trigger key generation, and returns the ID of the voted request.
     ///
     /// # Errors
     /// 403 `CallerNotAuthorized` (D17), 405 if the key is not enabled.
@@ -115,10 +117,10 @@ impl ServiceKey {
         Ok(self.setting(tx, b"generateSigningKeyRequestId").unwrap_or_default())
     }
 
-    /// Generates the key pair for the voted request, unless it exists, and makes it the current one.
+    /// Generates the key pair for the voted request, unless it already exists, and makes it the current key pair.
     ///
     /// # Errors
-    /// As [`Self::authorise_generation`].
+    /// Any error from [`Self::authorise_generation`].
     pub(crate) fn generate(
         &self,
         tx: &mut Tx,
@@ -137,10 +139,10 @@ impl ServiceKey {
         Ok(Output::of(&pair.summary())?.into())
     }
 
-    /// Creates a key pair for a request without storing it.
+    /// Creates the key pair for a voted request, without storing it.
     ///
     /// # Errors
-    /// [`HandlerError::Needs`] until the context has a fresh key.
+    /// [`HandlerError::Needs`] until the node has generated a key for the context.
     pub(crate) fn new_pair(
         &self,
         tx: &mut Tx,
@@ -158,7 +160,7 @@ impl ServiceKey {
         })
     }
 
-    /// Stores a key pair as the current one.
+    /// Stores `pair` as the current key pair and evicts the previous key from the cache.
     pub(crate) fn set_current(&self, tx: &mut Tx, context: &AttestedContext, pair: &KeyPair) {
         context.caches().signing_keys.remove(self.table);
         tx.put(self.table, CURRENT, to_js_text(&pair.record()));
@@ -166,7 +168,7 @@ impl ServiceKey {
 }
 
 impl KeyPair {
-    /// Returns the key for a response.
+    /// Returns the key's request ID and key ID for an API response.
     pub(crate) fn summary(&self) -> GeneratedKey {
         GeneratedKey {
             req_id: self.request.clone(),
@@ -175,7 +177,7 @@ impl KeyPair {
         }
     }
 
-    /// Returns the record to store.
+    /// Returns the key pair's storage record, including the private key.
     pub(crate) fn record(&self) -> Value {
         json!({
             "kid": self.kid,
@@ -185,7 +187,7 @@ impl KeyPair {
         })
     }
 
-    /// Returns the parsed private key, from the cache if it is there.
+    /// Returns the parsed private key, using the cache if possible.
     ///
     /// # Errors
     /// 500 if the stored key is invalid.

@@ -1,5 +1,5 @@
-//! Messages that members sign for the application, such as decisions on results: COSE_Sign1 with a type that governance does not have, so
-//! that none is taken for a ballot, nor the reverse.
+//! Application-level messages that members sign, such as decisions on results. They are COSE_Sign1 messages with types
+//! that governance does not use, so they cannot be confused with ballots in either direction.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{Certificate, cose::Sign1};
@@ -9,7 +9,8 @@ use serde_json::Value;
 
 use crate::records::{self, MEMBERS_CERTS, invalid};
 
-/// Reads the member `request` of a body: a signed message of at most `most` bytes, in base64. `what` names it in errors.
+/// Decodes the base64 `request` field of a body, which holds a signed message of at most `most` bytes. `what` describes
+/// the message in errors.
 ///
 /// # Errors
 /// 400 `InvalidInput`
@@ -28,20 +29,21 @@ pub(crate) fn in_body(body: &Value, what: &str, most: usize) -> Result<Vec<u8>> 
     Ok(request)
 }
 
-/// Returns the certificate of a member in PEM; empty if it has none.
+/// Returns a member's PEM certificate, or an empty string if it has none.
 pub(crate) fn certificate_of(tx: &mut Tx, member: &str) -> String {
     let certificate = tx.get(MEMBERS_CERTS, member.as_bytes());
     certificate.map(|pem| records::lossy(&pem)).unwrap_or_default()
 }
 
-/// Verifies that the holder of a certificate (PEM) has signed a message of this type. Returns the signed document; `None` if it is not
-/// JSON.
+/// Verifies that the holder of the PEM `certificate` signed a message of type `kind`. Returns the signed payload, or
+/// `None` if the payload is not JSON.
 ///
 /// # Errors
-/// A text that completes "the signed decision …".
+/// A phrase that completes a sentence such as "The signed decision …".
 pub(crate) fn verify(message: &[u8], kind: &str, member: &str, certificate: &str) -> Result<Option<Value>, String> {
     let message = Sign1::from_bytes(message).map_err(|why| format!("is not a COSE_Sign1 message: {why}"))?;
-    // A member who has renewed its certificate can name itself by that, too.
+    // A member that has renewed its certificate can identify itself by either its member ID or the new certificate's
+    // fingerprint.
     let certificate = Certificate::from_pem(certificate);
     let fingerprint = certificate.as_ref().map(Certificate::id).unwrap_or_default();
     if ![member, &fingerprint]

@@ -6,10 +6,10 @@ use serde_json::{Map, Value};
 
 use crate::signed_message;
 
-/// Type of the signed message.
+/// The message type in the header of a signed question.
 pub(crate) const MESSAGE_TYPE: &str = "result_question";
 
-/// The document that an asker signs.
+/// The payload that a member signs to ask a question.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct SignedQuestion {
@@ -21,10 +21,10 @@ pub(crate) struct SignedQuestion {
 }
 
 impl SignedQuestion {
-    /// Reads a question that the holder of a certificate (PEM) has signed.
+    /// Verifies a signed question against the member's PEM certificate, and parses it.
     ///
     /// # Errors
-    /// A text that completes "the signed question …".
+    /// A phrase that completes the sentence "The signed question …".
     pub(crate) fn read(
         message: &[u8],
         (contract, id): (&str, &str),

@@ -1,4 +1,4 @@
-//! Signatures of the service over payloads of clean rooms. All contracts share one key (S8).
+//! The service signs payloads on behalf of clean rooms. All contracts share one signing key (S8).
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{Zeroizing, sha256};
@@ -25,7 +25,7 @@ const KEY: ServiceKey = ServiceKey {
          enable`, then `cgs signing generate-key`.",
 };
 
-/// `POST /app/signing/generateSigningKey`: generates the voted key, once.
+/// `POST /app/signing/generateSigningKey`: generates the key that the members voted for, once per vote.
 ///
 /// # Errors
 /// 403 `CallerNotAuthorized` (D17), 405 `SigningNotEnabled`.
@@ -47,10 +47,10 @@ pub struct SignatureKey {
     public_key_pem: String,
 }
 
-/// `POST /app/signing/info`: whether signing is enabled, and the key to verify signatures with.
+/// `POST /app/signing/info`: returns whether signing is enabled, and the public key for verifying signatures.
 ///
 /// # Errors
-/// As [`authorise`].
+/// Any error from [`authorise`].
 pub fn get_info(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<SignatureKey>> {
     authorise(tx, caller)?;
     let public_key_pem = KEY.current(tx)?.map(|pair| pair.public_pem).unwrap_or_default();
@@ -70,12 +70,12 @@ pub struct Payload {
     pub payload: String,
 }
 
-/// `POST /app/contracts/{contractId}/signing/sign`: signs a payload for a clean room that meets the policy of the contract or
-/// that of the delegate `podpolicies/admin`. The signature is RSASSA-PSS with SHA-256 over the decoded payload; the response is
-/// its base64, wrapped.
+/// `POST /app/contracts/{contractId}/signing/sign`: signs a payload for a clean room that meets the contract's policy
+/// or the policy of the `podpolicies/admin` delegate. The signature is RSASSA-PSS with SHA-256 over the decoded
+/// payload. The response is the base64-encoded signature, wrapped for the clean room.
 ///
 /// # Errors
-/// Those of evidence; 400 `EncryptionMissing`, `PayloadMissing` or `PayloadInvalid`, 405 `SigningKeyNotAvailable`, 403
+/// Evidence errors; 400 `EncryptionMissing`, `PayloadMissing` or `PayloadInvalid`, 405 `SigningKeyNotAvailable`, 403
 /// `ContractDisabled`.
 pub fn sign(
     tx: &mut Tx,

@@ -1,9 +1,9 @@
-//! Releases of software that a contract admits: those that its clean rooms have run, those that a party has withdrawn, and the ledgers
-//! whose receipts count.
+//! The software versions that a contract admits: the versions that its clean rooms have run, the versions that a party
+//! has withdrawn, and the ledgers whose receipts are trusted.
 //!
-//! A policy can name the maker of the software in place of its digest. `attested::statements` verifies what the maker has signed;
-//! `attested::admission` asks [`judge`] whether a party has stopped the release, by any policy. The constitution writes the
-//! rules (`constitution/software.js`).
+//! A policy can specify the software's publisher instead of its digest. `attested::statements` verifies the publisher's
+//! signed statement. Whichever policy matches, `attested::admission` then calls [`judge`] to check whether a party has
+//! blocked that version. The constitution writes the rules (`constitution/software.js`).
 
 use attestation::{Claims, EvidenceKind, did};
 use handler::{Caller, Input, List, Output, Result, to_js_text};
@@ -20,19 +20,20 @@ use crate::{
     terms::{self, InForce},
 };
 
-/// Contract id to what its parties have stopped, `{withdrawn?, heldBy?}`.
+/// Maps a contract ID to the software that its parties have withdrawn or put on hold, `{withdrawn?, heldBy?}`.
 pub const RULES: &str = "public:ccf.gov.software_rules";
 
-/// Contract id to the releases that its clean rooms have run, by their first use, the last one last.
+/// Maps a contract ID to the software versions that its clean rooms have run, in order of first use.
 pub const CURRENT: &str = "public:cgs.current_software";
 
-/// Releases that a contract remembers. While new ones wait for a vote, those that it has forgotten wait too.
+/// Maximum number of software versions remembered per contract. While new versions are on hold pending a vote, an
+/// evicted version counts as new.
 const MAX_CURRENT: usize = 100;
 
-/// Seconds for which parties find a new release in their inbox.
+/// How long a newly used software version appears in the parties' inboxes, in seconds.
 const NEWS_SECONDS: i64 = 30 * 86_400;
 
-/// Parts of a claim about a signed release, as `EvidenceKind::release_claim` takes them.
+/// The parts of a signed software version that appear as claims, as passed to `EvidenceKind::release_claim`.
 const PARTS: [&str; 4] = ["issuer", "feed", "svn", "ledgers"];
 
 /// A software version signed by its publisher.
@@ -56,21 +57,23 @@ pub(crate) struct SignedRelease {
     withdrawn: bool,
 }
 
-/// The software that evidence proves. Records of releases have it if the policy is about its maker, or a party has stopped some.
+/// The software that a clean room's evidence attests to. Key release records include it if the policy specifies a
+/// publisher, or if a party has blocked any software.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ProvenSoftware {
     digest: String,
-    /// What its maker says about it, if the policy is about that.
+    /// The publisher's signed statement about the software, if the policy requires one.
     release: Option<SignedRelease>,
 }
 
-/// What the parties of a contract have stopped.
+/// The software versions that a contract's parties have withdrawn, and whether new versions are on hold.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Rules {
     withdrawn: Vec<Withdrawal>,
     held_by: Option<String>,
-    /// The releases that the contract knows, if something is withdrawn: they say which version a digest is.
+    /// The software versions known to the contract, which map a digest to its version. Loaded only if something has
+    /// been withdrawn.
     #[serde(skip)]
     known: Vec<SignedRelease>,
 }
@@ -102,10 +105,10 @@ pub(crate) struct Withdrawal {
     proposer: Option<String>,
 }
 
-/// Software whose withdrawal keeps the clean rooms of a contract out.
+/// A software withdrawal that is locking out a contract's clean rooms.
 pub(crate) struct Stop {
     pub(crate) contract: String,
-    /// The product line, or the digest.
+    /// The withdrawn product line or digest.
     pub(crate) subject: String,
     pub(crate) version: Option<u64>,
     pub(crate) by: Option<String>,
@@ -132,11 +135,11 @@ pub struct TrustedLedger {
     keys: Vec<Map<String, Value>>,
 }
 
-/// `GET /app/contracts/{contractId}/software`: the releases that the clean rooms of a contract have run, and what its parties have
-/// stopped.
+/// `GET /app/contracts/{contractId}/software`: lists the software versions that the contract's clean rooms have run,
+/// and the parties' withdrawals and holds.
 ///
 /// # Errors
-/// As [`authorise`].
+/// Any error from [`authorise`].
 pub fn get_status(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<SoftwareStatus>> {
     authorise(tx, caller)?;
     let contract = input.param("contractId");
@@ -153,10 +156,10 @@ pub fn get_status(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<
     })
 }
 
-/// `GET /app/ledgers`: the ledgers whose receipts count, with their keys.
+/// `GET /app/ledgers`: lists the ledgers whose receipts are trusted, with their keys.
 ///
 /// # Errors
-/// As [`authorise`].
+/// Any error from [`authorise`].
 pub fn list_ledgers(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<List<TrustedLedger>>> {
     authorise(tx, caller)?;
     let mut value = Vec::new();
@@ -171,7 +174,8 @@ pub fn list_ledgers(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<Li
     Output::of(&List { value })
 }
 
-/// Returns the software of evidence that meets a policy, for the record of a release; or why it gets nothing all the same.
+/// Checks the software of evidence that has already met a policy. Returns the software to include in the key release
+/// record, or the reason that the software is blocked.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -206,14 +210,15 @@ pub(crate) fn judge(
     Ok(Ok(Some(software)))
 }
 
-/// Returns whether a policy names the maker of the software, so that a clean room has to bring what that has signed.
+/// Returns whether a policy specifies the software's publisher, so that a clean room must present the publisher's
+/// signed statement.
 pub(crate) fn demands_release(policy: &Map<String, Value>, kind: &EvidenceKind) -> bool {
     kind.release_claim("issuer")
         .is_some_and(|claim| policy.contains_key(&claim))
 }
 
-/// Returns whether a policy that is older than a transaction admits software by the signature of its maker. If the service is recovered
-/// up to there, what a party has withdrawn since is admitted again.
+/// Returns whether a policy written before transaction `seqno` admits software by its publisher's signature. If so,
+/// recovering the service to that transaction would readmit any software that a party withdrew afterwards.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -236,9 +241,11 @@ pub(crate) fn was_by_maker(tx: &mut Tx, contract: &str, seqno: u64) -> Result<bo
     Ok(next.is_some_and(|next| makers.iter().any(|claim| next.claims.contains_key(claim))))
 }
 
-/// Notes the first use of a signed release. `is_by_maker` tells whether the policy admits it by its maker. Under other policies only
-/// those of known product lines are noted, as anybody can sign something about the software, and none while new ones wait for a vote,
-/// which they would pass by. `clock` is that of the node, in milliseconds since 1970.
+/// Records the first use of a signed software version. `is_by_maker` indicates whether the policy admits the version by
+/// its publisher. `clock` is the node's clock, in milliseconds since the Unix epoch.
+///
+/// Under other policies, only versions of already known product lines are recorded, because anyone can sign a statement
+/// about the software. None are recorded while new versions are on hold, because that would bypass the vote.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -272,7 +279,8 @@ pub(crate) fn note_use(
     Ok(())
 }
 
-/// Returns the releases that clean rooms have run first a short time ago, under contracts of a member, each with its contract.
+/// Returns the software versions that clean rooms have recently run for the first time under a member's contracts, each
+/// with its contract ID.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -281,7 +289,7 @@ pub(crate) fn news(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<(String,
     let mut news = Vec::new();
     for (earlier, _) in tx.entries(CURRENT) {
         let earlier = records::lossy(&earlier);
-        // A contract that cannot be read releases nothing, and must not hide the others.
+        // Skip a contract that cannot be read. It releases nothing, and must not hide the other contracts.
         let Ok(contract) = terms::latest(tx, &earlier) else {
             continue;
         };
@@ -302,8 +310,8 @@ pub(crate) fn news(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<(String,
     Ok(news)
 }
 
-/// Returns the withdrawals since which nothing was released, under contracts of a member who has not made them. Those of contracts that
-/// were idle before need no attention.
+/// Returns the withdrawals that other parties have made under a member's contracts and after which nothing has been
+/// released. Contracts that were already idle are omitted, because they need no attention.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -317,7 +325,7 @@ pub(crate) fn stops(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<Stop>> 
         if !is_stopped || !terms::has_recent_record(tx, RELEASES, &contract, now)? {
             continue;
         }
-        // A contract that cannot be read releases nothing, and must not hide the others.
+        // Skip a contract that cannot be read. It releases nothing, and must not hide the other contracts.
         let Ok(in_force) = InForce::read(tx, &contract) else {
             continue;
         };
@@ -336,8 +344,8 @@ pub(crate) fn stops(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<Stop>> 
     Ok(stops)
 }
 
-/// Compares the software in the record of a release with the policy that it met and with what the parties had stopped. Returns a
-/// description of the difference.
+/// Checks the software in a key release record against the matched policy and the parties' withdrawals and holds.
+/// Returns a description of any inconsistency.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -353,7 +361,8 @@ pub(crate) fn difference(
         return Ok(None);
     }
     let Some(software) = record.get("software").and_then(ProvenSoftware::from_json) else {
-        // Not all evidence says it. That is good enough until a party withdraws something.
+        // Not all evidence identifies its software. That is acceptable unless the policy requires a signed statement or
+        // a party has withdrawn something.
         let is_in_doubt = needs_release || rules.is_some_and(|rules| !rules.withdrawn.is_empty());
         return Ok(is_in_doubt.then(|| "the record does not identify the software that the clean room ran".into()));
     };
@@ -371,7 +380,7 @@ pub(crate) fn difference(
     Ok(waits.then(|| "this software version was still waiting for a vote".into()))
 }
 
-/// Returns whether new releases wait for a vote, so that none becomes current.
+/// Returns whether new software versions are on hold pending a vote, so that none can come into use.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -379,7 +388,8 @@ pub fn is_held(tx: &mut Tx, contract: &str) -> Result<bool> {
     Ok(Rules::read(tx, contract)?.is_some_and(|rules| rules.held_by.is_some()))
 }
 
-/// Returns the releases that clean rooms have run under a contract, or under those that it has replaced; the last one last.
+/// Returns the software versions that clean rooms have run under a contract or the contracts that it replaced, oldest
+/// first.
 fn known(tx: &mut Tx, contract: &str) -> Result<Vec<SignedRelease>> {
     let mut known = Vec::new();
     for contract in terms::lineage(tx, contract)?.iter().rev() {
@@ -388,7 +398,7 @@ fn known(tx: &mut Tx, contract: &str) -> Result<Vec<SignedRelease>> {
     Ok(known)
 }
 
-/// Returns those under this contract alone.
+/// Returns the software versions recorded for this contract only, excluding replaced contracts.
 fn noted(tx: &mut Tx, contract: &str) -> Result<Vec<SignedRelease>> {
     let record = records::get(tx, CURRENT, contract.as_bytes())?;
     let list = record.map(Vec::deserialize).transpose();
@@ -418,19 +428,20 @@ impl SignedRelease {
         &self.feed
     }
 
-    /// Returns the security version.
+    /// Returns the security version number (SVN).
     pub(crate) fn svn(&self) -> u64 {
         self.svn
     }
 
-    /// Returns the digest of the software, in hexadecimal.
+    /// Returns the software's hex-encoded digest.
     pub(crate) fn digest(&self) -> &str {
         &self.digest
     }
 }
 
 impl ProvenSoftware {
-    /// Returns the software that evidence with these claims proves; `None` for kinds of evidence that do not identify it.
+    /// Extracts the attested software from evidence claims. Returns `None` for kinds of evidence that do not identify
+    /// their software.
     fn of(kind: &EvidenceKind, claims: &Claims) -> Option<Self> {
         let digest = hex::encode(kind.software_digest(claims)?);
         let claim = |part: &str| claims.get(&kind.release_claim(part)?);
@@ -452,12 +463,12 @@ impl ProvenSoftware {
         })
     }
 
-    /// Returns whether the maker has signed a release, and the policy is about that.
+    /// Returns whether the software comes with a publisher's signed statement that the policy requires.
     pub(crate) fn is_signed(&self) -> bool {
         self.release.is_some()
     }
 
-    /// Returns the member `software` of a record.
+    /// Returns the value of a record's `software` field.
     pub(crate) fn to_json(&self) -> Value {
         match &self.release {
             Some(release) => json!(release),
@@ -472,7 +483,7 @@ impl ProvenSoftware {
         })
     }
 
-    /// Returns the claims about the signed release.
+    /// Returns the claims derived from the publisher's signed statement.
     fn claims(&self, kind: &EvidenceKind) -> Claims {
         let release = self.release.as_ref().map(|release| json!(release)).unwrap_or_default();
         let claim = |part: &str| Some((kind.release_claim(part)?, release.get(part)?.clone()));
@@ -490,7 +501,7 @@ impl From<SignedRelease> for ProvenSoftware {
 }
 
 impl Rules {
-    /// Reads what the parties of a contract have stopped; `None` if they never have.
+    /// Reads a contract's software withdrawals and holds. Returns `None` if its parties have never made any.
     ///
     /// # Errors
     /// 500 if the record is invalid.
@@ -504,7 +515,8 @@ impl Rules {
         Ok(rules)
     }
 
-    /// Returns whether the software of a clean room with these claims is withdrawn, or may be since they do not identify it.
+    /// Returns whether a clean room with these claims runs withdrawn software, or might do so because the claims do not
+    /// identify its software.
     pub(crate) fn stops(&self, claims: &Claims) -> bool {
         let is_stopped = |kind: &EvidenceKind| match ProvenSoftware::of(kind, claims) {
             Some(software) => self.has_withdrawn(&software),
@@ -513,7 +525,8 @@ impl Rules {
         !self.withdrawn.is_empty() && EvidenceKind::of_policies().any(is_stopped)
     }
 
-    /// Returns whether software is withdrawn: by its digest, or as any release that its maker has signed for this digest.
+    /// Returns whether the software is withdrawn, either by its digest or through any signed version with the same
+    /// digest.
     fn has_withdrawn(&self, software: &ProvenSoftware) -> bool {
         let same = self.known.iter().filter(|one| one.digest == software.digest);
         let releases: Vec<&SignedRelease> = software.release.iter().chain(same).collect();
@@ -525,7 +538,7 @@ impl Rules {
 }
 
 impl Withdrawal {
-    /// Returns whether it names a release by its maker, product line and version.
+    /// Returns whether this withdrawal covers `release` by its publisher, product line and version.
     fn is_about(&self, release: &SignedRelease) -> bool {
         let is_earlier = |svn: u64| self.and_earlier == Some(true) && release.svn < svn;
         self.svn.is_some_and(|svn| release.svn == svn || is_earlier(svn))

@@ -1,14 +1,16 @@
-//! The service as a transparency ledger (SCITT architecture, RFC 9943): it registers signed statements, and returns receipts.
+//! The service as a transparency ledger (SCITT architecture, RFC 9943), which registers signed statements and returns
+//! receipts.
 //!
-//! There are two kinds of statements, and both are in the ledger as a whole:
+//! There are two kinds of statement, and both are stored in the ledger in full:
 //!
-//! - *Decisions*: what the members have accepted. The service itself composes and signs them, from its own state, so they cannot be
-//!   false.
-//! - Statements of others, such as releases of software. An active member may register any that its issuer has signed; a
-//!   publisher that the members have admitted needs no member for its own.
+//! - *Decisions* describe proposals that the members have accepted. The service composes and signs them from its own
+//!   state, so they cannot be false.
+//! - *Third-party statements* cover subjects such as software versions. An Active member can register any statement
+//!   with a valid issuer signature. A publisher that the members have approved can register its own statements without
+//!   a member.
 //!
-//! The claims digest of the transaction is the SHA-256 of the statement with an empty unprotected header. This is what a receipt
-//! proves to the tools of others.
+//! The transaction's claims digest is the SHA-256 of the statement with an empty unprotected header. This is the value
+//! that a receipt proves to third-party tools.
 
 use std::collections::BTreeMap;
 
@@ -29,50 +31,55 @@ use crate::{
     terms::RECOVERIES,
 };
 
-/// Registered statements: the digest of a statement of others, or the id of the proposal that a decision is about, to
-/// `{digest, issuer, subject, svn?, issuedAt?, by?, byType?}`.
+/// Index of registered statements. Maps a third-party statement's digest, or a decision's proposal ID, to `{digest,
+/// issuer, subject, svn?, issuedAt?, by?, byType?}`.
 pub const STATEMENTS: &str = "public:cgs.statements";
 
-/// The last registered statement, a COSE_Sign1 message; earlier ones are in the ledger.
+/// Table that holds the most recently registered statement, a COSE_Sign1 message. Older statements are in the ledger.
 pub const REGISTERED_STATEMENT: &str = "public:cgs.registered_statement";
 
-/// Publishers that the members have admitted: did:x509 to `{subjects}`, where an empty list stands for all.
+/// The publishers that the members have approved. Maps a did:x509 identifier to `{subjects}`, where an empty list
+/// allows all subjects.
 pub const PUBLISHERS: &str = "public:ccf.gov.statement_publishers";
 
-/// Content type of decisions.
+/// The content type of decision statements.
 pub const DECISION_TYPE: &str = "application/json";
 
-/// Longest statement of others, in bytes. With its receipt, it has to fit into what verifiers accept.
+/// Maximum size of a third-party statement, in bytes. Together with its receipt, a statement must fit within the size
+/// that verifiers accept.
 pub const MAX_STATEMENT_BYTES: usize = 48 * 1024;
 
-/// Longest text of a proposal that its decision contains, in bytes. Of longer ones, it has the digest.
+/// Maximum size of a proposal whose actions are included in its decision statement, in bytes. For a larger proposal,
+/// the statement contains only the digest.
 const MAX_ACTIONS_BYTES: usize = 24 * 1024;
 
-/// Most statements on a page of the list.
+/// Maximum number of statements per page.
 const MAX_PER_PAGE: usize = 500;
 
-/// Seconds that the clock of an issuer may be ahead.
+/// Maximum number of seconds by which an issuer's clock may be ahead of the node's clock.
 const MAX_SECONDS_AHEAD: i64 = 300;
 
-/// The place of a statement in the ledger.
+/// The outcome of registering a statement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Registration {
-    /// An earlier transaction has it.
+    /// The statement was already registered in the given transaction.
     Known(TxId),
-    /// This transaction writes it.
+    /// The current transaction registers the statement.
     New {
-        /// The claims digest that the transaction has to have.
+        /// The claims digest to set on the transaction.
         claims: Digest,
-        /// SHA-256 of the name of its admitted publisher, if no member has sent it: the number of such statements is limited.
+        /// SHA-256 of the approved publisher's name, if no member submitted the statement. The number of such
+        /// statements is limited.
         publisher: Option<Digest>,
     },
 }
 
-/// Registers a statement that its issuer has signed: the request body, a COSE_Sign1 message. Receipts in it are dropped.
+/// Registers the signed statement in the request body, a COSE_Sign1 message. Any receipts attached to the statement are
+/// dropped.
 ///
 /// # Errors
-/// 400 `InvalidStatement` with the failed check; 403 `CallerNotAuthorized` for issuers that need a member; 403 `StatementRefused`
-/// for a statement in the name of the service.
+/// 400 `InvalidStatement`, identifying the failed check; 403 `CallerNotAuthorized` if the issuer's statements must be
+/// registered by a member; 403 `StatementRefused` for a statement issued in the service's name.
 pub fn register(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Registration> {
     if input.body.len() > MAX_STATEMENT_BYTES {
         return Err(invalid(format!(
@@ -81,7 +88,7 @@ pub fn register(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Registrat
             input.body.len()
         )));
     }
-    // What is registered has to prove itself, without the unprotected header.
+    // Verify the statement without its unprotected header, because that is the form in which it is registered.
     let bytes = registered_bytes(&input.body)?;
     let statement = Statement::from_bytes(&bytes).map_err(invalid)?;
     if statement.feed().is_none_or(str::is_empty) {
@@ -89,7 +96,7 @@ pub fn register(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Registrat
             "It has no subject (CWT claim sub), which is required to look it up",
         ));
     }
-    // Before the signature is verified, which costs more than a stranger may ask for.
+    // Authorise first, because signature verification is too expensive to perform for an unauthenticated caller.
     let publisher = authorise_issuer(tx, caller, &statement)?;
     check_not_own(tx, &bytes)?;
     let now = i64::try_from(input.now / 1000).unwrap_or(i64::MAX);
@@ -109,20 +116,20 @@ pub fn register(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Registrat
     })
 }
 
-/// What the service signs about a decision.
+/// The subject and payload of the statement that the service signs about an accepted proposal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Decision {
-    /// `contracts/ID` if the proposal is about one contract, otherwise `proposals/ID`.
+    /// `contracts/ID` if the proposal concerns exactly one contract, otherwise `proposals/ID`.
     pub subject: String,
-    /// JSON with the proposal, its votes, and its actions.
+    /// JSON that describes the proposal, its votes and its actions.
     pub payload: Vec<u8>,
 }
 
-/// Registers the decision of the members on a proposal that they have accepted, once. `sign` returns the statement of the service
-/// about it.
+/// Registers a statement of the members' decision to accept a proposal, unless one is already registered. `sign`
+/// produces the service's signed statement.
 ///
 /// # Errors
-/// As [`authorise_write`]; 404 `ProposalNotFound`; 409 `ProposalNotAccepted`; that of `sign`.
+/// Any error from [`authorise_write`] or `sign`; 404 `ProposalNotFound`; 409 `ProposalNotAccepted`.
 pub fn state_decision(
     tx: &mut Tx,
     caller: &Caller,
@@ -145,25 +152,26 @@ pub fn state_decision(
     })
 }
 
-/// Returns whether this ledger has registered a statement of others.
+/// Returns whether a third-party statement is registered in this ledger.
 ///
 /// # Errors
-/// The reason why `message` is no statement.
+/// If `message` is not a signed statement.
 pub fn is_registered(tx: &mut Tx, message: &[u8]) -> Result<bool> {
     let digest = sha256(&registered_bytes(message)?);
     Ok(tx.has(STATEMENTS, hex::encode(digest).as_bytes()))
 }
 
-/// Compares the record about a registered statement with the statement, whose signature is verified. For audits.
+/// Audits a registered statement by verifying its signature and comparing it with its index record.
 ///
 /// # Errors
-/// What is wrong.
+/// A description of the inconsistency.
 pub fn check_record(statement: &[u8], record: &Value) -> Result<(), String> {
     let parsed = Statement::from_bytes(statement).map_err(|why| why.to_string())?;
-    // At the time of the registration, which no record proves, its certificates were valid.
+    // The certificates were valid at registration, but no record proves when that was, so their validity period is not
+    // checked.
     parsed.check_registered().map_err(|why| why.to_string())?;
     let expected = describe(&parsed, &sha256(statement));
-    // Earlier releases did not read every form of these two claims, and then left them out.
+    // Older versions of cgs could not parse every form of `svn` and `issuedAt`, and omitted them in that case.
     let differs = |(name, value): &(&String, &Value)| match record.get(name.as_str()) {
         Some(found) => found != *value,
         None => !matches!(name.as_str(), "svn" | "issuedAt"),
@@ -174,10 +182,11 @@ pub fn check_record(statement: &[u8], record: &Value) -> Result<(), String> {
     }
 }
 
-/// Composes what the service states about an accepted proposal. It depends on the state alone, so audits can compose it again.
+/// Composes the service's statement about an accepted proposal. The result depends only on the state, so audits can
+/// reproduce it.
 ///
 /// # Errors
-/// As [`state_decision`].
+/// See [`state_decision`].
 pub fn decision(tx: &mut Tx, proposal: &str) -> Result<Decision> {
     let missing = || ApiError::not_found("ProposalNotFound", format!("Could not find proposal {proposal}."));
     let info = records::get(tx, PROPOSALS_INFO, proposal.as_bytes())?.ok_or_else(missing)?;
@@ -211,27 +220,27 @@ pub fn decision(tx: &mut Tx, proposal: &str) -> Result<Decision> {
     })
 }
 
-/// The payload of a decision.
+/// The JSON payload of a decision statement.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Stated<'a> {
     proposal_id: &'a str,
     state: &'a str,
-    /// The transaction that decided it.
+    /// ID of the transaction that decided the proposal.
     transaction_id: String,
     proposer: &'a str,
     votes: BTreeMap<String, Vote>,
-    /// SHA-256 of the proposal as its proposer has signed it.
+    /// SHA-256 of the proposal exactly as its proposer signed it.
     proposal_digest: String,
-    /// Missing in the decision on a long proposal.
+    /// The proposal's actions. Omitted for a large proposal.
     #[serde(skip_serializing_if = "Option::is_none")]
     actions: Option<Box<RawValue>>,
 }
 
-/// The vote of a member, by its id.
+/// A member's vote in a decision statement, where votes are keyed by member ID.
 #[derive(Serialize)]
 struct Vote {
-    /// The name that the members know it by.
+    /// The member's display name within the consortium.
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<String>,
     accepts: bool,
@@ -266,7 +275,8 @@ fn subject(proposal: &Value, id: &str) -> String {
     }
 }
 
-/// Returns the keys with which the service has signed receipts: the present one first, then those before each recovery.
+/// Returns the keys that the service has used to sign receipts: the current key first, then the key from before each
+/// recovery.
 ///
 /// # Errors
 /// 500 for an invalid record.
@@ -322,10 +332,10 @@ pub struct StatementList {
     next_link: Option<String>,
 }
 
-/// `GET /app/entries?subject=&to_seqno=`: lists the registered statements, the last one first.
+/// `GET /app/entries?subject=&to_seqno=`: lists the registered statements, newest first.
 ///
 /// # Errors
-/// As [`authorise`]; 400 `InvalidQueryParameterValue`.
+/// Any error from [`authorise`]; 400 `InvalidQueryParameterValue`.
 pub fn list(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<StatementList>> {
     authorise(tx, caller)?;
     let wanted = input.query.get("subject").filter(|subject| !subject.is_empty());
@@ -361,7 +371,8 @@ pub fn list(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Statem
     Output::of(&StatementList { value, next_link })
 }
 
-/// Refuses a statement that claims to be of the service: its own are composed from its state.
+/// Rejects a submitted statement that claims to come from this service. The service's own statements are only ever
+/// composed from its state.
 fn check_not_own(tx: &mut Tx, message: &[u8]) -> Result {
     let message = Sign1::from_bytes(message).map_err(invalid)?;
     let keys = service_keys(tx)?;
@@ -378,8 +389,8 @@ fn check_not_own(tx: &mut Tx, message: &[u8]) -> Result {
     Ok(())
 }
 
-/// Checks that the caller is an active member, or the issuer an admitted publisher of this subject, and returns SHA-256 of the name of
-/// the latter.
+/// Checks that the caller is an Active member, or that the issuer is an approved publisher for the statement's subject.
+/// In the second case, returns the SHA-256 of the publisher's name.
 fn authorise_issuer(tx: &mut Tx, caller: &Caller, statement: &Statement) -> Result<Option<Digest>> {
     let Err(why) = require_active_member(tx, caller) else {
         return Ok(None);
@@ -424,7 +435,8 @@ fn describe(statement: &Statement, digest: &Digest) -> Map<String, Value> {
     record
 }
 
-/// Writes a statement, and the record about it. A publisher that the members have admitted has no credentials.
+/// Stores a statement and its index record. The caller is recorded only if it is authenticated, which an approved
+/// publisher does not have to be.
 fn put(tx: &mut Tx, key: String, mut record: Map<String, Value>, caller: &Caller, statement: Vec<u8>) {
     if !caller.id.is_empty() {
         let Principal { kind, id } = caller.principal();

@@ -1,12 +1,12 @@
-//! Terms of contracts: what the service enforces beside the text that the members agree on.
+//! Contract terms: the conditions that the service enforces, in addition to the text that the members agree on.
 //!
-//! Terms are a field of the draft, beside `data`, and voted with it. [`Terms`] is their form, which is strict: a misspelt
-//! `validUntil` must not mean that a contract has no end. `drafts` says who may write and propose them.
-//! [`InForce`] are the terms of an accepted contract, which its parties can extend; `attested::release` and the consent to the
-//! execution ask [`Lineage::obstacle`] and [`charge`] before anything is released.
+//! Terms are a field of the draft next to `data`, and are voted on together with it. [`Terms`] parses them strictly, so
+//! that a misspelt `validUntil` cannot produce a contract that never expires. `drafts` decides who may write and
+//! propose terms. [`InForce`] holds an accepted contract's terms, which its parties can extend. `attested::release` and
+//! the execution consent check call [`Lineage::obstacle`] and [`charge`] before anything is released.
 //!
-//! **Invariant:** a term is accepted only if this program and the constitution both enforce it ([`ENFORCED`], and the list
-//! `terms` in the result of `features()` of the constitution).
+//! **Invariant:** a term is accepted only if both this version of cgs and the constitution enforce it (see
+//! [`ENFORCED`], and the `terms` list returned by the constitution's `features()`).
 
 mod budget;
 mod dates;
@@ -44,31 +44,33 @@ pub use release_blockers::{CONFIRMATIONS, RECOVERIES};
 pub use spending::RemainingBudget;
 pub(crate) use spending::low as low_budgets;
 
-/// Seconds for which parties are warned of spent limits and budgets after the last release or charge: 30 days. Nobody can answer a
-/// warning but by a vote for more, so it ends by itself.
+/// How long the parties are warned about nearly exhausted limits and budgets after the last key release or charge, in
+/// seconds (30 days). The only way to resolve a warning is to vote for an increase, so warnings expire automatically.
 const WARNING_SECONDS: i64 = 30 * 86_400;
 
-/// Contracts that are followed back. A constitution other than the shipped one could accept a circle.
+/// Maximum length of a chain of contract replacements to follow. A custom constitution could accept a cycle.
 const MAX_RENEWALS: usize = 1000;
 
-/// Terms in force of an accepted contract.
+/// The terms currently in force for an accepted contract.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InForce {
-    /// The terms, as extended.
+    /// The terms, including any extensions.
     pub terms: Terms,
-    /// Whether every member with a vote was a party when the contract was accepted.
+    /// Whether every voting member was a party when the contract was accepted.
     pub is_unanimous: bool,
-    /// The contract that has replaced this one.
+    /// ID of the contract that replaced this contract, if any.
     pub replaced_by: Option<String>,
-    /// Earlier ids of parties, each with the present one.
+    /// Maps each party's former ID to its current ID.
     pub former_parties: BTreeMap<String, String>,
 }
 
 impl InForce {
-    /// Reads the terms in force of a contract. One without terms has empty ones, and is that of every member with a vote.
+    /// Reads a contract's terms in force. A contract without terms gets empty terms, under which every voting member is
+    /// a party.
     ///
     /// # Errors
-    /// 500 if the record is invalid or has terms that this program does not know: nothing is released then.
+    /// 500 if the record is invalid or contains terms that this version of cgs does not know. Nothing is released in
+    /// that case.
     pub fn read(tx: &mut Tx, contract: &str) -> Result<Self> {
         let record = records::get(tx, CONTRACT_TERMS, contract.as_bytes())?.unwrap_or_default();
         let terms = terms_in(&record).as_ref().map(Terms::parse).transpose();
@@ -85,8 +87,8 @@ impl InForce {
         })
     }
 
-    /// Returns whether a member consents to the execution of the contract or withdraws its consent: one with a vote, and one of the
-    /// parties if the contract has some.
+    /// Returns whether a member is entitled to grant or withdraw consent to execute the contract. It must be a voting
+    /// member and, if the contract lists parties, one of them.
     ///
     /// # Errors
     /// 500 if a record is invalid.
@@ -95,17 +97,18 @@ impl InForce {
     }
 }
 
-/// A contract with its terms in force, and those that it has replaced. A request reads them once.
+/// A contract and the chain of contracts that it replaced, each with its terms in force. A request reads the chain only
+/// once.
 #[derive(Debug)]
 pub(crate) struct Lineage {
     pub(crate) contract: String,
     pub(crate) in_force: InForce,
-    /// The contracts that it has replaced, the latest first.
+    /// The replaced contracts, most recent first.
     pub(crate) replaced: Vec<(String, InForce)>,
 }
 
 impl Lineage {
-    /// Reads the terms of a contract and of those before it.
+    /// Reads the terms of a contract and of all the contracts that it replaced.
     ///
     /// # Errors
     /// 500 if a record is invalid.
@@ -125,15 +128,16 @@ impl Lineage {
         })
     }
 
-    /// Returns all contracts with their terms, the latest first.
+    /// Returns the contract and the contracts that it replaced, each with its terms, most recent first.
     pub(crate) fn all(&self) -> impl DoubleEndedIterator<Item = (&str, &InForce)> {
         let replaced = self.replaced.iter().map(|(contract, terms)| (contract.as_str(), terms));
         iter::once((self.contract.as_str(), &self.in_force)).chain(replaced)
     }
 }
 
-/// Returns the terms in a record of [`CONTRACT_TERMS`]. When a party goes on under a new id, the rules of earlier releases leave the
-/// parts as they were that they do not know.
+/// Extracts the terms from a [`CONTRACT_TERMS`] record, replacing former party IDs in `firstReviewers` and in budget
+/// owners. Constitutions from older versions of cgs do not know these fields, and leave them unchanged when a party
+/// gets a new ID.
 pub(crate) fn terms_in(record: &Value) -> Option<Value> {
     let mut terms = record.get("terms")?.clone();
     let Some(former) = record.get("formerParties").and_then(Value::as_object) else {
@@ -154,7 +158,8 @@ pub(crate) fn terms_in(record: &Value) -> Option<Value> {
     Some(terms)
 }
 
-/// Returns the time in a record, and the clock in milliseconds that it stands for; `None` and 0 if it has no valid one.
+/// Returns a record's `time`, and the same time as a node clock value in milliseconds. Returns `(None, 0)` if the
+/// record has no valid time.
 pub(crate) fn recorded_time(record: &Value) -> (Option<Moment>, u64) {
     let text = record.text("time");
     let time = text.and_then(|text| Moment::try_from(text.to_owned()).ok());
@@ -162,7 +167,7 @@ pub(crate) fn recorded_time(record: &Value) -> (Option<Moment>, u64) {
     (time, clock)
 }
 
-/// Returns the terms in force of a contract. One without terms has empty ones.
+/// Returns a contract's terms in force, which are empty for a contract without terms.
 ///
 /// # Errors
 /// 500 if the record is invalid.
@@ -170,8 +175,9 @@ pub(crate) fn of_contract(tx: &mut Tx, contract: &str) -> Result<Terms> {
     Ok(InForce::read(tx, contract)?.terms)
 }
 
-/// Returns the contracts in force whose terms have a member of this name. Most have none, and need not be parsed. Those that cannot be
-/// read release nothing, and must not hide the others.
+/// Returns the contracts still in force whose terms contain a field called `name`. Most contracts do not, and are
+/// skipped without being parsed. Unreadable contracts are skipped too, because they release nothing and must not hide
+/// the others.
 fn in_force_with(tx: &mut Tx, name: &str, now: Moment) -> Vec<(String, InForce)> {
     let member = format!("\"{name}\"");
     let mut found = Vec::new();
@@ -191,14 +197,14 @@ fn in_force_with(tx: &mut Tx, name: &str, now: Moment) -> Vec<(String, InForce)>
     found
 }
 
-/// Returns whether the last record of a contract, a release or a charge, is younger than [`WARNING_SECONDS`].
+/// Returns whether a contract's latest key release or charge record in `table` is less than [`WARNING_SECONDS`] old.
 pub(crate) fn has_recent_record(tx: &mut Tx, table: &str, contract: &str, now: Moment) -> Result<bool> {
     let last = records::get(tx, table, contract.as_bytes())?.unwrap_or_default();
     let (time, _) = recorded_time(&last);
     Ok(time.is_some_and(|time| now.0.saturating_sub(time.0) < WARNING_SECONDS))
 }
 
-/// Returns a contract and those that it has replaced, the latest first.
+/// Returns the IDs of a contract and of the contracts that it replaced, most recent first.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -207,7 +213,8 @@ pub(crate) fn lineage(tx: &mut Tx, contract: &str) -> Result<Vec<String>> {
     Ok(lineage.all().map(|(contract, _)| contract.to_owned()).collect())
 }
 
-/// Returns the contract that has taken the place of this one, over all renewals; itself if none has.
+/// Follows a contract's chain of replacements and returns the latest contract's ID, or the contract's own ID if it has
+/// not been replaced.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -222,7 +229,7 @@ pub(crate) fn latest(tx: &mut Tx, contract: &str) -> Result<String> {
     Ok(latest)
 }
 
-/// Returns the parties of a contract, or all active members with a vote if it has none.
+/// Returns the parties listed in the terms, or all Active voting members if the terms list none.
 pub(crate) fn deciders(tx: &mut Tx, terms: &Terms) -> Result<Vec<String>> {
     if let Some(parties) = &terms.parties {
         return Ok(parties.clone());
@@ -238,8 +245,8 @@ pub(crate) fn deciders(tx: &mut Tx, terms: &Terms) -> Result<Vec<String>> {
     Ok(members)
 }
 
-/// Refuses a secret that a member or user who is no party has stored before the contract was accepted: its owner may have relied
-/// on a vote of the whole consortium. `table` is that of the secrets of the contract.
+/// Rejects a secret that a non-party stored before the contract was accepted, because its owner may have been relying
+/// on a vote of the whole consortium. `table` is the contract's secrets table.
 ///
 /// # Errors
 /// 403 `NotParty`
@@ -267,8 +274,8 @@ pub(crate) fn check_owner(tx: &mut Tx, contract: &str, table: &str, secret: &str
     Err(ApiError::forbidden("NotParty", message))
 }
 
-/// Refuses what belongs to the whole consortium under a contract that some members with a vote are no parties of. `item` names
-/// it in the error.
+/// Rejects the use of a consortium-wide resource under a contract to which some voting members are not parties. `item`
+/// describes the resource in the error message.
 ///
 /// # Errors
 /// 403 `NotParty`

@@ -1,4 +1,4 @@
-//! States, callers, requests and clean rooms for the tests of this crate.
+//! Test fixtures for this crate: service states, callers, requests and clean rooms.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -13,7 +13,7 @@ use crate::attested::{
     AttestedContext, AttestedOutput, AttestedResult, Dependency, HandlerError, Resolved, VerifiedEvidence,
 };
 
-/// Returns a service with one member in each status.
+/// Returns a service with two members: `active` (Active) and `accepted` (Accepted).
 pub(crate) fn world() -> Tx {
     let mut writes = WriteSet::default();
     for (id, status) in [("active", "Active"), ("accepted", "Accepted")] {
@@ -28,7 +28,7 @@ pub(crate) fn world() -> Tx {
     Tx::new(state)
 }
 
-/// Returns the same service with a draft of contract `c`.
+/// Returns the [`world`] service with a draft of contract `c`.
 pub(crate) fn with_contract() -> Tx {
     let mut tx = world();
     tx.put("public:contracts", "c", r#"{"data":1}"#);
@@ -39,12 +39,12 @@ pub(crate) fn member(id: &str) -> Caller {
     Caller::identified(CallerPolicy::MemberCert, id)
 }
 
-/// Returns a user with a certificate.
+/// Returns a user that authenticates with a certificate.
 pub(crate) fn user(id: &str) -> Caller {
     Caller::identified(CallerPolicy::UserCert, id)
 }
 
-/// Returns a caller with a token of Entra that has these claims.
+/// Returns a caller that has a Microsoft Entra token with the given claims.
 pub(crate) fn token(claims: &Value) -> Caller {
     let payload = claims.as_object().cloned().unwrap_or_default();
     let key_issuer = "https://login.microsoftonline.com/common/v2.0".into();
@@ -56,13 +56,13 @@ pub(crate) fn token(claims: &Value) -> Caller {
     })
 }
 
-/// Returns status and code of an error.
+/// Unwraps an error and returns its HTTP status and error code.
 pub(crate) fn refused<T: std::fmt::Debug>(result: Result<T>) -> (u16, &'static str) {
     let error = result.unwrap_err();
     (error.status, error.code)
 }
 
-/// Writes a proposal of the consortium with this state.
+/// Stores a governance proposal in the given state.
 pub(crate) fn propose(tx: &mut Tx, id: &str, state: &str, text: &str) {
     let info = json!({ "ballots": {}, "proposer_id": "active", "state": state });
     tx.put("public:ccf.gov.proposals_info", id.to_owned(), info.to_string());
@@ -70,7 +70,7 @@ pub(crate) fn propose(tx: &mut Tx, id: &str, state: &str, text: &str) {
     tx.put("public:ccf.internal.cgs_open_proposals", id.to_owned(), vec![0; 8]);
 }
 
-/// Commits a transaction and returns a new one on the resulting state.
+/// Commits a transaction and returns a new transaction on the resulting state.
 pub(crate) fn commit(tx: Tx) -> Tx {
     let mut state = tx.base().clone();
     let (_, writes) = tx.into_parts();
@@ -79,7 +79,7 @@ pub(crate) fn commit(tx: Tx) -> Tx {
     Tx::new(state)
 }
 
-/// Records an acknowledgement of a member that is dated `at`, in milliseconds since 1970.
+/// Records a member's signed acknowledgement dated `at`, in milliseconds since the Unix epoch.
 pub(crate) fn sign_at(tx: &mut Tx, member: &str, at: u64) {
     let key = SigningKey::generate(Curve::P256).unwrap();
     let at = i64::try_from(at / 1000).unwrap();
@@ -109,7 +109,7 @@ pub(crate) fn body<T>(output: &Output<T>) -> Value {
     serde_json::from_str(text(output)).unwrap()
 }
 
-/// A clean room with recorded genuine evidence and the key that it binds.
+/// A test clean room, with evidence recorded on real hardware and the key that the evidence binds.
 pub(crate) struct CleanRoom {
     pub(crate) platform: &'static str,
     pub(crate) attestation: Value,
@@ -132,7 +132,7 @@ fn genuine(platform: &'static str, recording: &Value, attestation: Value) -> Cle
     }
 }
 
-/// Returns a confidential container.
+/// Returns a clean room that runs in a confidential container.
 pub(crate) fn container() -> CleanRoom {
     let recording = recording("caci");
     let part = &recording["report"]["snpCACI"];
@@ -144,25 +144,25 @@ pub(crate) fn container() -> CleanRoom {
     genuine("snp-caci", &recording, attestation)
 }
 
-/// Returns a confidential virtual machine.
+/// Returns a clean room that runs in a confidential VM.
 pub(crate) fn machine() -> CleanRoom {
     let recording = recording("cvm");
     genuine("snp-cvm", &recording, recording["report"]["snpCvm"].clone())
 }
 
 impl CleanRoom {
-    /// Returns the value of a PCR of the virtual machine.
+    /// Returns the value of one of the confidential VM's PCRs.
     pub(crate) fn register(&self, number: u8) -> &Value {
         &self.attestation["evidence"]["pcrs"][number.to_string()]
     }
 
-    /// Returns the body of a request for a wrapped response.
+    /// Builds the body of a request for a wrapped response.
     pub(crate) fn request(&self) -> Value {
         let key = json!({ "publicKey": STANDARD.encode(&self.public) });
         json!({ "platform": self.platform, "attestation": self.attestation, "encrypt": key })
     }
 
-    /// Returns the body of a request with signed data.
+    /// Builds the body of a request that carries `data`, signed with the clean room's key.
     pub(crate) fn signed_request(&self, data: &str) -> Value {
         let signature = RsaKey::from_pem(&self.private)
             .unwrap()
@@ -176,12 +176,12 @@ impl CleanRoom {
         body
     }
 
-    /// Finishes the release of an outcome and unwraps the response.
+    /// Finishes the pending key release in `outcome` and decrypts the response.
     pub(crate) fn unwrap_response(&self, outcome: AttestedOutput) -> String {
         String::from_utf8(self.unwrap_bytes(outcome)).unwrap()
     }
 
-    /// As [`Self::unwrap_response`], for a response that is not text.
+    /// Like [`Self::unwrap_response`], but returns the raw bytes.
     pub(crate) fn unwrap_bytes(&self, outcome: AttestedOutput) -> Vec<u8> {
         let Body::Json(text) = outcome.into_parts().1.unwrap().finish().unwrap() else {
             panic!("no JSON")
@@ -192,7 +192,7 @@ impl CleanRoom {
     }
 }
 
-/// Returns the claims of the container's evidence, as if it had been created for a nonce.
+/// Returns the container's verified evidence, modified as if it had been created for `nonce`.
 pub(crate) fn bound_to(nonce: [u8; 32]) -> Proven {
     let document = Document::of_platform(Platform::SnpCaci, container().attestation).unwrap();
     let mut proven = Verifier::new(1).verify(&document, &mut Trail::default()).unwrap();
@@ -203,10 +203,10 @@ pub(crate) fn bound_to(nonce: [u8; 32]) -> Proven {
     proven
 }
 
-/// Time of the tests in milliseconds since 1970.
+/// The fixed current time in tests, in milliseconds since the Unix epoch.
 pub(crate) const NOW: u64 = 1_796_000_000_000;
 
-/// Runs a handler as a node does: again after each resolved dependency.
+/// Runs a handler as a node does, rerunning it after each dependency is resolved.
 pub(crate) fn run_attested<T>(
     tx: &mut Tx,
     run: impl FnMut(&mut Tx, &mut AttestedContext) -> AttestedResult<T>,
@@ -214,7 +214,7 @@ pub(crate) fn run_attested<T>(
     run_attested_at(NOW, tx, run)
 }
 
-/// Runs a handler at another time than [`NOW`].
+/// Like [`run_attested`], but at time `now` instead of [`NOW`].
 pub(crate) fn run_attested_at<T>(
     now: u64,
     tx: &mut Tx,
@@ -248,8 +248,8 @@ pub(crate) fn run_attested_at<T>(
     panic!("the handler has too many dependencies")
 }
 
-/// Returns a service with the accepted contract `c`, whose policy the container meets by its host data and the virtual machine
-/// by a PCR.
+/// Returns a service with the accepted contract `c`, whose policy admits the test container by its host data and the
+/// test VM by a PCR.
 pub(crate) fn with_policy() -> Tx {
     let mut tx = with_contract();
     tx.put("public:ccf.gov.accepted_contracts", "c", r#"{"data":1}"#);

@@ -1,9 +1,10 @@
-//! Members who have not confirmed that nothing of theirs is lost: those whom all others are removing, since their keys are lost (D43),
-//! those without whom a recovered service was opened (D46), and those that have accepted a rollback (D57).
+//! Withholds the data of members that have not confirmed that none of their requests were lost. This applies to members
+//! that all others are removing because their keys are lost (D43), members that were absent when a recovered service
+//! was opened (D46), and members that have accepted a rollback (D57).
 //!
-//! After a restart the service waits until every member with a vote has confirmed that nothing is missing, and not for these. Its
-//! host could have undone the last requests of such a member alone, such as a withdrawn consent or a deleted secret. So nothing
-//! that belongs to the member is released before it has confirmed the restart itself, or has left.
+//! After a restart, the service waits for every voting member except these to confirm that nothing is missing. The host
+//! could therefore have rolled back such a member's latest requests, such as a withdrawal of consent or the deletion of
+//! a secret. Nothing that belongs to the member is released until it has confirmed the restart itself or has left.
 
 use handler::{ApiError, Result};
 use kv::Tx;
@@ -15,7 +16,8 @@ use crate::{
     records::{self, JsonFields, MEMBERS_INFO, RESUME_WITNESSES, UNCONFIRMED_RECOVERY, WAITING_DECISIONS},
 };
 
-/// Returns the decisions of all others that can still be ended: id of the proposal, and the record of its waiting time.
+/// Returns the member removals that all other members have approved and that can still be cancelled, as pairs of
+/// proposal ID and waiting period record.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -31,12 +33,12 @@ pub(crate) fn pending_removals(tx: &mut Tx) -> Result<Vec<(String, Value)>> {
     Ok(running)
 }
 
-/// Returns the members whom a record of [`pending_removals`] concerns.
+/// Returns the members to be removed according to a waiting period record from [`pending_removals`].
 pub(crate) fn removed_members(wait: &Value) -> impl Iterator<Item = &str> {
     wait.list("members").iter().filter_map(Value::as_str)
 }
 
-/// Returns the members without whom a recovered service was opened, and who have not confirmed its state since.
+/// Returns the members that were absent when the recovered service was opened and have not confirmed its state since.
 pub(crate) fn absent_since_recovery(tx: &mut Tx) -> Vec<String> {
     members_in(tx, UNCONFIRMED_RECOVERY)
 }
@@ -46,16 +48,17 @@ pub(crate) fn accepted_rollback(tx: &mut Tx) -> Vec<String> {
     members_in(tx, ACCEPTED_ROLLBACKS)
 }
 
-/// Returns the current members among the keys of a table. A constitution that does not know the table leaves the record of a removed
-/// member behind, and that member could never confirm anything.
+/// Returns the keys of `table` that are current members. A constitution that is unaware of the table leaves a removed
+/// member's record behind, and that member could never confirm anything.
 fn members_in(tx: &mut Tx, table: &'static str) -> Vec<String> {
     let entries = tx.entries(table).into_iter();
     let members = entries.filter(|(id, _)| tx.has(MEMBERS_INFO, id));
     members.map(|(id, _)| records::lossy(&id)).collect()
 }
 
-/// Returns why something is not released after a restart or recovery; `None` if it belongs to no member that has to confirm that
-/// first. `what` names it, and `belongs_to` says whether it belongs to a member.
+/// Returns the error that blocks a key release after a restart or recovery, or `None` if the item belongs to no member
+/// that still has to confirm. `what` describes the item in the message, and `belongs_to` returns whether the item
+/// belongs to a given member.
 ///
 /// # Errors
 /// 500 if a record is invalid.

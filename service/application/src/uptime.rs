@@ -1,8 +1,8 @@
-//! How much time has passed between two requests, by clocks that nobody sets.
+//! Measures the time between two requests in a way that is unaffected by changes to the wall clock.
 //!
-//! Windows of limits, and the time for which a request counts as repeated, must neither end nor freeze when somebody sets a clock. On the
-//! same machine, the time since its start tells what has passed. Between two machines, or after a new start, only their clocks are left: a
-//! wrong one then costs at most one window.
+//! Rate limit windows and the retry window must neither end early nor freeze when the clock is changed. On one machine,
+//! the uptime gives the elapsed time. Across machines or reboots only the wall clocks are available, and a wrong clock
+//! then costs at most one window.
 
 use std::fmt;
 
@@ -10,15 +10,15 @@ use serde_json::{Map, Value};
 
 use crate::terms::Moment;
 
-/// Name of the member of a record with an [`Uptime`].
+/// Name of the record field that holds an [`Uptime`].
 const FIELD: &str = "uptime";
 
-/// Time since a machine was started.
+/// The time since a machine booted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Uptime {
-    /// Identifies the start of the machine, in hexadecimal.
+    /// A hex-encoded ID that identifies this boot of the machine.
     pub start: String,
-    /// Seconds since then, also those in which the machine was suspended.
+    /// Seconds since boot, including any time for which the machine was suspended.
     pub seconds: i64,
 }
 
@@ -38,7 +38,8 @@ impl fmt::Display for Uptime {
     }
 }
 
-/// The point in time of a request. Records of earlier releases have no uptime.
+/// The point in time of a request: its date and, if known, the machine's uptime. Records from older versions of cgs
+/// have no uptime.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Instant {
     pub(crate) date: Moment,
@@ -46,24 +47,24 @@ pub(crate) struct Instant {
 }
 
 impl Instant {
-    /// Reads the uptime in a record that has a date.
+    /// Creates an instant from `date` and the uptime stored in `record`.
     pub(crate) fn of_record(date: Moment, record: &Value) -> Self {
         Self::of_text(date, record.get(FIELD).and_then(Value::as_str))
     }
 
-    /// As [`Self::of_record`], from the text of the uptime.
+    /// Creates an instant from `date` and a serialised uptime.
     pub(crate) fn of_text(date: Moment, uptime: Option<&str>) -> Self {
         let uptime = uptime.and_then(Uptime::parse);
         Self { date, uptime }
     }
 
-    /// Adds the uptime to a record, if it is known.
+    /// Adds the uptime to `record`, if it is known.
     pub(crate) fn note_in(&self, record: &mut Map<String, Value>) {
         let uptime = self.uptime.as_ref();
         record.extend(uptime.map(|uptime| (FIELD.to_owned(), uptime.to_string().into())));
     }
 
-    /// Returns the seconds since an earlier request; `None` if a clock was set back between them.
+    /// Returns the seconds elapsed since `earlier`, or `None` if a clock was set back in between.
     pub(crate) fn seconds_since(&self, earlier: &Self) -> Option<i64> {
         let passed = match (&self.uptime, &earlier.uptime) {
             (Some(now), Some(then)) if now.start == then.start => now.seconds.saturating_sub(then.seconds),
@@ -72,8 +73,8 @@ impl Instant {
         (passed >= 0).then_some(passed)
     }
 
-    /// Returns whether fewer seconds than these lie between two requests, also if a clock was set back between them. So what waits for a
-    /// time ends although a clock was far ahead when it began.
+    /// Returns whether the two instants are less than `seconds` apart, in either direction. A timeout therefore still
+    /// expires if the clock was far ahead when it started and has since been set back.
     pub(crate) fn is_within(&self, seconds: i64, earlier: &Self) -> bool {
         let passed = self.seconds_since(earlier).or_else(|| earlier.seconds_since(self));
         passed.is_some_and(|passed| passed < seconds)

@@ -1,8 +1,10 @@
-//! Proposals to accept a user document: made by any caller that may write, decided by the approvers that they name.
+//! Proposals to accept a user document. Any caller with write access can make one, and the approvers that it lists
+//! decide on it.
 //!
-//! One rejection rejects the proposal; it is accepted when all approvers have accepted. A proposal refers to a stored draft at
-//! a version, and must name the approvers of the draft, if it has any (D13). Approvers that were members or users when the
-//! proposal was made and have been removed since are not waited for.
+//! A proposal is accepted once all approvers have accepted it, and is rejected by a single rejection. It refers to a
+//! specific version of a stored draft, and must list the same approvers as the draft if the draft has any (D13). The
+//! decision does not wait for approvers that were members or users when the proposal was made but have since been
+//! removed.
 
 mod ballots;
 
@@ -24,14 +26,15 @@ use crate::{
 pub(crate) use ballots::awaiting;
 pub use ballots::{UserBallot, reconsider, submit_ballot};
 
-/// Proposal id to `{actions:[…]}`, the proposal as it was sent.
+/// Maps a proposal ID to the proposal as it was submitted, `{actions:[…]}`.
 pub(crate) const PROPOSALS: &str = "public:user_proposals";
 
-/// Proposal id to `{proposerId, proposerIdType, state, ballots:[{approverId, approverIdType, ballot}], present:[{approverId,
-/// approverIdType}]}`. `present` lists the approvers that were members or users when the proposal was made.
+/// Maps a proposal ID to its status record, `{proposerId, proposerIdType, state, ballots:[{approverId, approverIdType,
+/// ballot}], present:[{approverId, approverIdType}]}`. `present` lists the approvers that were registered members or
+/// users when the proposal was made.
 pub(crate) const PROPOSALS_INFO: &str = "public:user_proposals_info";
 
-/// Document id to the id of its Open proposal: an index of the records, which decide.
+/// Maps a document ID to the ID of its Open proposal. This is only an index. The proposal records are authoritative.
 const OPEN_PROPOSALS: &str = "public:cgs.open_user_proposals";
 
 const OPEN: &str = "Open";
@@ -100,13 +103,15 @@ pub struct UserProposalStatus {
     ballots: Vec<ApproverBallot>,
 }
 
-/// `PUT /app/users/proposals/{proposalId}`: proposes the draft of a document. The caller chooses the id.
+/// `PUT /app/users/proposals/{proposalId}`: proposes a user document draft to its approvers. The caller chooses the
+/// proposal ID.
 ///
 /// # Errors
-/// As [`authorise_write`]; 409 `ProposalAlreadyExists`, 400 `InvalidInput` (D4), `ApproversMissing`, `EmptyApprovers`,
-/// `InvalidProposalType` or `InvalidUserDocumentId`, 405 `UserDocumentAlreadyAccepted`, 409 `UserDocumentAlreadyProposed`; if
-/// the proposal differs from the draft (D13): 404 `UserDocumentNotFound`, 400 `VersionMissing`, 412 `PreconditionFailed`, 400
-/// `UserDocumentMismatch` or `ApproversMismatch`; 400 `InvalidAnalysis`.
+/// Any error from [`authorise_write`]; 409 `ProposalAlreadyExists`, 400 `InvalidInput` (D4), `ApproversMissing`,
+/// `EmptyApprovers`, `InvalidProposalType` or `InvalidUserDocumentId`, 405 `UserDocumentAlreadyAccepted`, 409
+/// `UserDocumentAlreadyProposed`; 400 `InvalidAnalysis`. If the proposal differs from the draft (D13): 404
+/// `UserDocumentNotFound`, 400 `VersionMissing`, 412 `PreconditionFailed`, 400 `UserDocumentMismatch` or
+/// `ApproversMismatch`.
 pub fn put_proposal(
     tx: &mut Tx,
     caller: &Caller,
@@ -133,10 +138,10 @@ pub fn put_proposal(
     })
 }
 
-/// `POST /app/users/proposals/{proposalId}`: the proposal as it was sent.
+/// `POST /app/users/proposals/{proposalId}`: returns a proposal as it was submitted.
 ///
 /// # Errors
-/// As [`authorise`]; 404 `ProposalNotFound`.
+/// Any error from [`authorise`]; 404 `ProposalNotFound`.
 pub fn get_proposal(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<UserProposal>> {
     authorise(tx, caller)?;
     let Proposal { id, action, .. } = require_proposal(tx, input.param("proposalId"))?;
@@ -148,24 +153,24 @@ pub fn get_proposal(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
     })
 }
 
-/// Returns a field of a record; null if it is absent.
+/// Copies a record's field for use in a response, using null if the field is absent.
 fn stored<T>(record: &Value, name: &str) -> Stored<T> {
     record.get(name).unwrap_or(&Value::Null).into()
 }
 
-/// `POST /app/users/proposals/{proposalId}/status`: proposer, state and ballots of a proposal.
+/// `POST /app/users/proposals/{proposalId}/status`: returns a proposal's proposer, state and ballots.
 ///
 /// # Errors
-/// As [`get_proposal`].
+/// The same as [`get_proposal`].
 pub fn get_status(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<UserProposalStatus>> {
     authorise(tx, caller)?;
     Output::of(&require_proposal(tx, input.param("proposalId"))?.status())
 }
 
-/// `POST /app/users/proposals/{proposalId}/withdraw`: withdraws an Open proposal of the caller.
+/// `POST /app/users/proposals/{proposalId}/withdraw`: withdraws one of the caller's Open proposals.
 ///
 /// # Errors
-/// As [`authorise_write`]; 404 `ProposalNotFound`, 403 `NotProposalOwner`, 409 `ProposalNotOpen`.
+/// Any error from [`authorise_write`]; 404 `ProposalNotFound`, 403 `NotProposalOwner`, 409 `ProposalNotOpen`.
 pub fn withdraw(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<UserProposalStatus>> {
     authorise_write(tx, caller)?;
     let mut proposal = require_proposal(tx, input.param("proposalId"))?;
@@ -180,7 +185,7 @@ pub fn withdraw(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Us
 
 // Validation of new proposals.
 
-/// Validates a proposal and returns the id of its document.
+/// Validates a new proposal and returns the ID of the proposed document.
 fn check_action(tx: &mut Tx, action: &Value) -> Result<String> {
     let approvers = parse_approvers(action)?;
     check_type(action)?;
@@ -234,7 +239,7 @@ fn check_not_proposed(tx: &mut Tx, document_id: &str) -> Result {
     Err(ApiError::new(409, "UserDocumentAlreadyProposed", message))
 }
 
-/// Checks that the proposal equals the stored draft and names its approvers (D13).
+/// Checks that the proposed document matches the stored draft and that the proposal lists the draft's approvers (D13).
 fn check_matches_draft(tx: &mut Tx, id: &str, document: &Value, named: &[Principal]) -> Result {
     let Some(draft) = records::get(tx, USER_DOCUMENT.drafts, id.as_bytes())? else {
         return Err(USER_DOCUMENT.not_found());
@@ -256,13 +261,13 @@ fn check_matches_draft(tx: &mut Tx, id: &str, document: &Value, named: &[Princip
     analyses::check_document(tx, contract, draft.get("data").unwrap_or(&Value::Null), named)
 }
 
-/// Returns a field in the form in which it is stored. Null counts as absent.
+/// Returns a field normalised to the form in which it would be stored. Null counts as absent.
 fn as_stored(value: &Value, name: &str) -> Option<Value> {
     let value = value.get(name).filter(|value| !value.is_null())?;
     serde_json::from_str(&to_js_text(value)).ok()
 }
 
-/// Checks that the proposal names the approvers of the draft. If the draft has none, the proposer chooses them.
+/// Checks that the proposal lists the same approvers as the draft. If the draft has none, the proposer can choose them.
 fn check_approvers(named: &[Principal], mut required: Vec<Principal>) -> Result {
     let mut named = named.to_vec();
     for list in [&mut named, &mut required] {
@@ -276,19 +281,19 @@ fn check_approvers(named: &[Principal], mut required: Vec<Principal>) -> Result 
     Err(ApiError::bad_request("ApproversMismatch", message))
 }
 
-// Records.
+// Stored proposals.
 
-/// A proposal and its status.
+/// A user document proposal and its status record.
 pub(crate) struct Proposal {
     pub(crate) id: String,
-    /// The proposal as it was sent: name, approvers, arguments.
+    /// The proposal as it was submitted: its name, approvers and arguments.
     pub(crate) action: Value,
-    /// The status record: proposer, state, ballots.
+    /// The status record: the proposer, state and ballots.
     pub(crate) info: Value,
 }
 
 impl Proposal {
-    /// Returns the document to accept.
+    /// Returns the proposed document.
     pub(crate) fn document(&self) -> &Value {
         self.action
             .get("args")
@@ -305,7 +310,7 @@ impl Proposal {
         self.info.text("state").unwrap_or_default()
     }
 
-    /// Requires the state Open.
+    /// Checks that the proposal is Open.
     ///
     /// # Errors
     /// 409 `ProposalNotOpen`
@@ -328,7 +333,8 @@ impl Proposal {
         }
     }
 
-    /// Returns the status for a response. Ballots have no kind of approver, which is in the proposal.
+    /// Returns the proposal's status for an API response. The ballots omit each approver's kind, which the proposal
+    /// itself contains.
     fn status(&self) -> UserProposalStatus {
         UserProposalStatus {
             proposer_id: stored(&self.info, "proposerId"),
@@ -337,7 +343,7 @@ impl Proposal {
         }
     }
 
-    /// Returns the ballots with the approvers that cast them.
+    /// Returns each ballot with the approver that cast it.
     fn ballots(&self) -> impl Iterator<Item = (Principal, &str)> {
         let ballots = self.info.list("ballots").iter();
         ballots.filter_map(|ballot| {
@@ -346,7 +352,7 @@ impl Proposal {
         })
     }
 
-    /// Returns the ballots for a response.
+    /// Returns the ballots in their API response form.
     fn ballots_summary(&self) -> Vec<ApproverBallot> {
         let shown = |(approver, ballot): (Principal, &str)| ApproverBallot {
             approver_id: approver.id,
@@ -356,8 +362,8 @@ impl Proposal {
     }
 }
 
-/// Returns the principal who caused the last change of a status record: the proposer of a new or withdrawn proposal, or the
-/// last voter.
+/// Returns the principal that made the last change to a proposal's status record: the proposer if the proposal is new
+/// or withdrawn, and otherwise the last voter.
 pub(crate) fn last_actor(info: &Value) -> Option<Principal> {
     let is_withdrawn = info.get("state").is_some_and(|state| state == "Withdrawn");
     match info.list("ballots").last().filter(|_| !is_withdrawn) {
@@ -387,7 +393,7 @@ fn require_proposal(tx: &mut Tx, id: &str) -> Result<Proposal> {
     find_proposal(tx, id)?.ok_or_else(|| ApiError::not_found("ProposalNotFound", message))
 }
 
-/// Returns a proposal, if it exists.
+/// Reads a proposal, or returns `None` if it does not exist.
 ///
 /// # Errors
 /// 500 if a record is invalid.

@@ -1,10 +1,11 @@
-//! Withdrawals of access, and the precondition that keeps a delayed request from undoing them (D56).
+//! Withdrawals of access, and the precondition that stops a delayed request from undoing them (D56).
 //!
-//! Giving consent and storing a secret are unsigned requests without a deadline, so a node can receive one long after its sender has
-//! given up. The sender therefore states the transaction at which it read the service, and the request is refused if the sender has
-//! withdrawn the same grant in a later transaction.
+//! Requests to give consent or store a secret are unsigned and have no deadline, so a node can receive one long after
+//! the sender has given up on it. The sender therefore includes the transaction at which it last read the service
+//! state. The request is refused if the sender withdrew the same grant in a later transaction.
 //!
-//! The records of consent and secrets cannot show this. All parties share one consent record, and a deleted secret has no record.
+//! The consent and secret records cannot show this by themselves, because all parties share one consent record and a
+//! deleted secret has no record.
 
 use handler::{ApiError, Input, Result};
 use kv::{Tx, TxId};
@@ -12,16 +13,17 @@ use serde_json::json;
 
 use crate::{authorisation::Principal, records};
 
-/// Private table with an entry for each grant that was ever withdrawn. The version of the entry is the latest withdrawal.
+/// Private table with an entry for every grant that has ever been withdrawn. An entry's version is the transaction of
+/// the latest withdrawal.
 const WITHDRAWALS: &str = "withdrawals";
 
-/// Query parameter with the transaction at which the caller read the service.
+/// The query parameter that holds the transaction at which the caller read the service state.
 const PARAMETER: &str = "if_unchanged_since";
 
 /// Access that one member or user can grant and withdraw.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Grant<'a> {
-    /// Consent to the execution of a contract.
+    /// Consent to execute a contract.
     Contract { contract: &'a str, by: &'a Principal },
     /// Consent to a runtime option of a user document.
     Document {
@@ -29,7 +31,7 @@ pub(crate) enum Grant<'a> {
         option: &'a str,
         by: &'a Principal,
     },
-    /// A secret, whose id includes its owner.
+    /// A stored secret, whose ID includes its owner.
     Secret { contract: &'a str, id: &'a str },
 }
 
@@ -39,7 +41,7 @@ impl Grant<'_> {
         tx.put(WITHDRAWALS, self.key(), "{}");
     }
 
-    /// Returns the transaction of the latest withdrawal.
+    /// Returns the transaction in which this grant was last withdrawn.
     pub(crate) fn last_withdrawal(self, tx: &mut Tx) -> Option<TxId> {
         tx.written(WITHDRAWALS, self.key().as_bytes())
     }
@@ -54,15 +56,16 @@ impl Grant<'_> {
     }
 }
 
-/// The transaction at which the caller read the service. Clients of Azure CGS send none, and their requests are unconditional.
+/// The transaction at which the caller read the service state. Azure CGS clients do not send one, so their requests are
+/// unconditional.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Precondition(Option<TxId>);
 
 impl Precondition {
-    /// Reads the precondition from the query of a request.
+    /// Parses the precondition from the request's query string.
     ///
     /// # Errors
-    /// 400 `InvalidInput` if the value is not a transaction id.
+    /// 400 `InvalidInput` if the value is not a transaction ID.
     pub(crate) fn from_query(input: &Input) -> Result<Self> {
         let parse = |text: &str| {
             text.parse().map_err(|_| {
@@ -76,7 +79,8 @@ impl Precondition {
         input.query.get(PARAMETER).map(parse).transpose().map(Self)
     }
 
-    /// Refuses the request if `change` is later than the caller's read. `what` describes the change, as the start of a sentence.
+    /// Rejects the request if `change` happened after the caller's read. `what` describes the change, and starts the
+    /// error message.
     ///
     /// # Errors
     /// 412 `PreconditionFailed`

@@ -1,5 +1,6 @@
-//! Policies in force for the clean rooms of a contract: its own, and those that clean rooms have set for delegates. Evidence is
-//! admitted that meets one of them, unless a party has stopped the software.
+//! Admission of clean rooms under a contract's policies: the contract's own policy, and the policies that clean rooms
+//! have set for delegates. Evidence is admitted if it meets one of these policies, unless a party has blocked the
+//! software.
 
 use attestation::{
     Claims, EvidenceKind,
@@ -15,27 +16,28 @@ use super::{
 };
 use crate::software::{self, ProvenSoftware};
 
-/// A policy that evidence meets.
+/// The policy that a clean room's evidence matched.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct MatchedPolicy {
-    /// `contract`, or kind and id of a delegate.
+    /// Either `contract`, or a delegate's kind and ID.
     pub(crate) name: String,
-    /// SHA-256 of the stored claims for the kind of evidence, without implied and inherited ones, in hexadecimal digits.
+    /// Hex-encoded SHA-256 of the policy's stored claims for this kind of evidence, excluding implied and inherited
+    /// claims.
     pub(crate) version: String,
-    /// How the age of the evidence was judged, if the policy limits it.
+    /// The evidence date and the time of the age check, if the policy limits the age of evidence.
     pub(crate) dated: Option<Dated>,
-    /// The software, if audits need it to judge the release.
+    /// The attested software version, if auditors need it to verify the key release.
     pub(crate) software: Option<ProvenSoftware>,
 }
 
-/// A policy with its name, as in [`MatchedPolicy::name`].
+/// A policy paired with its name, in the format of [`MatchedPolicy::name`].
 type NamedPolicy = (String, Map<String, Value>);
 
-/// Name of the policy of the contract itself.
+/// The name of a contract's own policy, as opposed to a delegate's policy.
 const CONTRACT_POLICY: &str = "contract";
 
-/// Compares claims with the policy of a contract, and then with that of a delegate, and looks whether a party has stopped the
-/// software. `clock` is that of the node, in milliseconds since 1970; this holds for every function here.
+/// Compares claims with the contract's policy and then with the delegate's policy, and checks whether a party has
+/// blocked the software. Throughout this module, `clock` is the node's clock in milliseconds since the Unix epoch.
 ///
 /// # Errors
 /// 500 if a policy is invalid.
@@ -75,7 +77,8 @@ pub(crate) fn find_match(
     }))
 }
 
-/// Returns every policy in force for a contract: its own first, then those of delegates with their inherited claims.
+/// Returns every policy in force for a contract: the contract's own policy first, then the delegate policies with their
+/// inherited claims.
 ///
 /// # Errors
 /// 500 if a policy is invalid.
@@ -91,15 +94,16 @@ pub(crate) fn all_policies(tx: &mut Tx, contract: &str, clock: u64) -> Result<Ve
     Ok(policies)
 }
 
-/// A policy for one kind of evidence.
+/// The version of a policy that applies to one kind of evidence.
 pub(crate) struct PolicyVersion {
-    /// As in [`MatchedPolicy::version`].
+    /// The version digest, in the format of [`MatchedPolicy::version`].
     pub(crate) id: String,
     kind: &'static EvidenceKind,
     claims: Map<String, Value>,
 }
 
-/// Returns the current versions of a policy by name: one for each kind of evidence that it admits under `rules`.
+/// Returns the current versions of the policy called `name`, one for each kind of evidence that the policy admits under
+/// `rules`.
 ///
 /// # Errors
 /// 500 if a policy is invalid.
@@ -119,7 +123,7 @@ pub(crate) fn versions(
         };
         policies.push((voted, required));
     } else {
-        // Types and ids can contain slashes, so several delegates can share a name.
+        // Delegate types and IDs can contain slashes, so several delegates can share a name.
         for delegation in delegation::list(tx, contract, clock)? {
             if delegation.name() == name {
                 let required = delegation.policy.required(&voted, rules);
@@ -138,7 +142,7 @@ pub(crate) fn versions(
 }
 
 impl PolicyVersion {
-    /// Returns the kind of evidence, and the claims that it must meet, including implied and inherited ones.
+    /// Returns the kind of evidence and its required claims, including implied and inherited claims.
     pub(crate) fn parts(&self) -> (&'static EvidenceKind, &Map<String, Value>) {
         (self.kind, &self.claims)
     }
@@ -148,7 +152,8 @@ impl PolicyVersion {
         self.kind.age().is_some_and(|(age, _)| self.claims.contains_key(age))
     }
 
-    /// Returns whether evidence was not too old at a time. Its other claims are not known.
+    /// Returns whether evidence was within the policy's age limit at the recorded time. Only the age is checked,
+    /// because the other claims are not available.
     ///
     /// # Errors
     /// 500 if the policy is invalid.
@@ -164,7 +169,7 @@ impl PolicyVersion {
     }
 }
 
-/// Returns SHA-256 of the claims for a kind of evidence, in hexadecimal digits.
+/// Returns the hex-encoded SHA-256 of the policy claims for one kind of evidence.
 fn version_id(claims: &Map<String, Value>, kind: &EvidenceKind) -> String {
     let mut sorted: Vec<(String, Value)> = kind.part(claims).into_iter().collect();
     sorted.sort_by(|(one, _), (other, _)| one.cmp(other));

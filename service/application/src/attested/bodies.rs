@@ -1,20 +1,20 @@
-//! Bodies of requests with evidence as types, which describe them. Handlers read them with [`super::request`], which has the order
-//! of checks and the texts of the reference.
+//! Types that describe attested request bodies in the API schema. Handlers parse the bodies with [`super::request`],
+//! which reproduces the order of checks and the error messages of Azure CGS.
 //!
-//! Each kind of evidence has a form of its own. These are in the description of the node, `openapi/components.json`, to which
-//! the types refer.
+//! Each kind of evidence has its own format. The formats are defined in the node's `openapi/components.json`, which
+//! these types reference.
 
 use std::{borrow::Cow, marker::PhantomData};
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 
-/// Evidence, and the nonce that it binds.
+/// A request body with evidence and the nonce bound to it.
 pub enum WithEvidence {}
 
-/// Evidence, the key that the response is encrypted for, and the members of `M`.
+/// A request body with evidence, the response encryption key and the fields of `M`.
 pub struct WithKey<M>(PhantomData<fn() -> M>);
 
-/// Evidence, the key that the response is encrypted for, and signed data.
+/// A request body with evidence, the response encryption key and signed data.
 pub enum WithSignedData {}
 
 macro_rules! described_by_the_node {

@@ -1,5 +1,5 @@
-//! Caches of slow results that requests share: the proofs of evidence, verified statements, parsed signing keys, and the tokens of
-//! pods.
+//! Caches shared between requests: evidence verification results, verified statements, parsed signing keys and pod
+//! session tokens.
 
 use std::{
     borrow::Borrow,
@@ -16,35 +16,37 @@ use serde_json::Value;
 
 use super::raw_evidence::Evidence;
 
-/// Bytes of evidence whose proofs are kept. A proof is smaller than its evidence of about 20 KiB.
+/// Maximum total size of the evidence whose verification results are cached, in bytes. Evidence is about 20 KiB, and
+/// its verification result is smaller.
 const MAX_EVIDENCE_BYTES: usize = 32 << 20;
 
-/// Verified statements that are kept.
+/// Maximum number of cached statement verification results.
 const MAX_KEPT_STATEMENTS: usize = 256;
 
-/// Sessions of pods whose tokens are kept.
+/// Maximum number of pod sessions whose tokens are cached.
 const MAX_SESSIONS: usize = 8192;
 
-/// What a verified statement says, or the check that failed.
+/// A verified statement, or the check that failed.
 pub(super) type StatementOutcome = Result<Arc<VerifiedStatement>, Rejection>;
 
-/// Results of slow operations that requests share.
+/// Results of slow operations, shared between requests.
 #[derive(Debug)]
 pub struct Caches {
-    /// Proofs, by the digest of the evidence.
+    /// Verification results, keyed by the evidence digest.
     ///
-    /// A clean room sends the same evidence with each request. Verification is a pure function of it (no clock, no revocation
-    /// lists), so its result stays valid. The binding of keys and nonces, policies and consent are checked for each request.
-    /// Evidence that is invalid is not kept.
+    /// A clean room sends the same evidence with every request. Verification is a pure function of the evidence (it
+    /// uses no clock or revocation lists), so the result stays valid. Key and nonce binding, policies and consent are
+    /// still checked on every request. Invalid evidence is not cached.
     pub(super) evidence: Cache<Digest, Arc<Proven>>,
-    /// Evidence by the digest that identifies it, for the parties of the contract from which its clean room gets something.
+    /// Evidence documents, keyed by their identifying digest. They are held so that they can be stored for a contract's
+    /// parties when the clean room receives something under that contract.
     pub(crate) documents: Cache<Digest, Arc<Evidence>>,
-    /// Results by the digest of a statement and the keys, on which they depend alone. Clean rooms bring the same statement with each
-    /// request.
+    /// Statement verification results, keyed by a digest of their only inputs: the statement and the keys. A clean room
+    /// sends the same statement with every request.
     pub(super) statements: Cache<Digest, StatementOutcome>,
     pub(crate) signing_keys: SigningKeyCache,
-    /// Tokens of pods by the id of their session, for clients that show the cookie alone. Only the primary that has issued a token
-    /// knows it here; on the next one these clients get 401, and attest again.
+    /// Pod tokens, keyed by session ID, for clients that present only the session cookie. Only the primary that issued
+    /// a token has it cached, so after a failover these clients get a 401 response and attest again.
     pub(crate) sessions: Cache<String, String>,
 }
 
@@ -60,8 +62,8 @@ impl Default for Caches {
     }
 }
 
-/// A cache that is bounded by the sum of the sizes of its entries. It forgets those that were not used for the longest time, about half
-/// of them at once.
+/// A cache bounded by the total size of its entries. When full, it evicts the least recently used entries, about half
+/// of the cache at a time.
 pub(crate) struct Cache<K, V> {
     limit: usize,
     generations: Mutex<Generations<K, V>>,
@@ -70,11 +72,11 @@ pub(crate) struct Cache<K, V> {
 struct Generations<K, V> {
     young: HashMap<K, Entry<V>>,
     young_size: usize,
-    /// Dropped when `young` is full and takes its place. Entries that are used return to `young`.
+    /// The previous generation, which is dropped and replaced when `young` fills up. A lookup moves an entry back to
+    /// `young`.
     old: HashMap<K, Entry<V>>,
 }
 
-/// A value with its size.
 struct Entry<V> {
     value: V,
     size: usize,
@@ -93,7 +95,7 @@ impl<K: Eq + Hash, V: Clone> Cache<K, V> {
         }
     }
 
-    /// Returns the value of a key.
+    /// Looks up `key` and marks the entry as recently used.
     pub(crate) fn get<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
@@ -108,7 +110,7 @@ impl<K: Eq + Hash, V: Clone> Cache<K, V> {
         Some(value)
     }
 
-    /// Keeps a value, whose size counts against the limit.
+    /// Caches `value`, counting `size` against the cache's limit.
     pub(crate) fn insert(&self, key: K, value: V, size: usize) {
         self.lock().insert(key, Entry { value, size }, self.limit);
     }
@@ -137,16 +139,16 @@ impl<K, V> fmt::Debug for Cache<K, V> {
     }
 }
 
-/// Identifies evidence in the cache.
+/// The cache key for a request's evidence.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct EvidenceKey {
     pub(super) digest: Digest,
-    /// Size of the evidence.
+    /// Size of the evidence, in bytes.
     pub(super) bytes: usize,
 }
 
 impl EvidenceKey {
-    /// Computes the key of the `attestation` field of a request, in the order of its fields.
+    /// Computes the cache key for a request's `attestation` field. The key depends on the order of the JSON fields.
     pub(super) fn new(kind: &EvidenceKind, attestation: &Value) -> Self {
         let mut hasher = Hasher::default();
         let mut bytes = 0;
@@ -163,7 +165,7 @@ impl EvidenceKey {
     }
 }
 
-/// Adds a value as a tag, its length and its content, so that different values never add the same bytes.
+/// Feeds a JSON value to `add` as tag, length and content, so that different values never produce the same bytes.
 fn hash(value: &Value, add: &mut impl FnMut(&[u8])) {
     let mut head = |tag: u8, length: usize| {
         let [a, b, c, d, e, f, g, h] = length.to_be_bytes();
@@ -194,13 +196,13 @@ fn hash(value: &Value, add: &mut impl FnMut(&[u8])) {
     }
 }
 
-/// Cache of the last used signing key of each table. Parsing a key from PEM checks its primes, which takes several times as
-/// long as a signature.
+/// Caches the most recently used signing key for each table. Parsing a PEM key validates its primes, which takes
+/// several times as long as signing.
 #[derive(Default)]
 pub(crate) struct SigningKeyCache(Mutex<BTreeMap<&'static str, (Digest, Arc<RsaKey>)>>);
 
 impl SigningKeyCache {
-    /// Returns the key in `pem`, which is stored in `table`.
+    /// Returns the parsed form of `pem`, the signing key stored in `table`.
     ///
     /// # Errors
     /// If `pem` is not an RSA key.
@@ -214,7 +216,7 @@ impl SigningKeyCache {
         Ok(key)
     }
 
-    /// Removes the key of a table, which is being replaced.
+    /// Evicts the cached key for `table` when the key is being replaced.
     pub(crate) fn remove(&self, table: &str) {
         self.lock().remove(table);
     }

@@ -1,5 +1,5 @@
-//! Stored delegations: policies that the clean rooms of a contract set, to admit other clean rooms to a secret, a token subject or a
-//! certificate.
+//! Stored delegations. A delegation is a policy that a contract's clean rooms set to give other clean rooms access to a
+//! secret, a token subject or a certificate.
 
 use attestation::{Claims, EvidenceKind, policy::delegated};
 use handler::{ApiError, Result, to_js_text};
@@ -13,43 +13,44 @@ use crate::{
     software::Rules,
 };
 
-/// Different clean rooms that can have set the policy of one delegate.
+/// Maximum number of distinct clean rooms that can set one delegate's policy.
 const MAX_DELEGATORS: usize = 16;
 
-/// Policy of a delegate, with the claims of the clean rooms that have set it.
+/// A delegate's policy, with the claims of the clean rooms that set it (the delegators).
 ///
-/// It is in force while the claims of all its delegators still meet the policy of the contract. So a delegation ends with the
-/// right of the clean room that made it, and members need not look for it.
+/// The policy is in force only while every delegator's claims still meet the contract's policy. A delegation therefore
+/// lapses when its delegator loses access, and members do not have to find and revoke it.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct DelegatedPolicy {
-    /// The claims that the delegators have set, without the inherited ones.
+    /// The claims that the delegators set, excluding inherited claims.
     pub(crate) claims: Map<String, Value>,
     delegators: Vec<Claims>,
     pub(crate) standing: DelegatorStanding,
 }
 
-/// Whether the clean rooms that set a delegate's policy meet the policy of the contract.
+/// Whether the clean rooms that set a delegate's policy still meet the contract's policy.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DelegatorStanding {
-    /// All of them do.
+    /// Every delegator meets the contract's policy.
     #[default]
     Admitted,
-    /// They meet the voted claims, but the record does not show the endorsement that the policy implies (D54). Any SEV-SNP machine
-    /// could have set such a delegate, so it admits nobody. It remains readable, and keeps its token subject reserved (D36).
+    /// The delegators meet the voted claims, but the record lacks the endorsement that the policy implies (D54). Any
+    /// SEV-SNP machine could have created such a delegation, so it admits no clean room. The delegation remains
+    /// readable, and its token subject stays reserved (D36).
     EndorsementUnknown,
-    /// One of them no longer meets the voted claims, or a party has withdrawn its software.
+    /// A delegator no longer meets the voted claims, or a party has withdrawn a delegator's software.
     Lapsed,
 }
 
-/// A stored delegate.
+/// A stored delegate policy, with the kind and ID of the delegated item.
 pub(crate) struct Delegation {
     pub(crate) kind: String,
     pub(crate) id: String,
     pub(crate) policy: DelegatedPolicy,
 }
 
-/// Returns the policy of a delegate; empty if there is none, or if it has lapsed. `clock` is that of the node, in milliseconds since
-/// 1970.
+/// Returns a delegate's policy, which is empty if it does not exist or has lapsed. `clock` is the node's clock, in
+/// milliseconds since the Unix epoch.
 ///
 /// # Errors
 /// 500 if the record is invalid.
@@ -65,7 +66,8 @@ pub(crate) fn find(tx: &mut Tx, contract: &str, delegate: DelegateName<'_>, cloc
     })
 }
 
-/// Returns all stored delegates of a contract, including lapsed ones. `clock` is that of the node, in milliseconds since 1970.
+/// Returns all of a contract's stored delegations, including those that have lapsed. `clock` is the node's clock, in
+/// milliseconds since the Unix epoch.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -87,20 +89,22 @@ pub(crate) fn list(tx: &mut Tx, contract: &str, clock: u64) -> Result<Vec<Delega
 }
 
 impl Delegation {
-    /// Returns `kind/id`, the name of the policy in release records.
+    /// Returns `kind/id`, which identifies the policy in key release records.
     pub(crate) fn name(&self) -> String {
         let (kind, id) = (&self.kind, &self.id);
         DelegateName { kind, id }.name()
     }
 }
 
-/// Table of the delegations of a contract. The suffix is the whole contract id, so contracts cannot collide (D9).
+/// Returns the name of the table that holds a contract's delegations. The suffix is the full contract ID, so contracts
+/// cannot collide (D9).
 fn table(contract: &str) -> String {
     format!("{DELEGATES}{contract}")
 }
 
 impl DelegatedPolicy {
-    /// Reads a record of a contract that has the policy `policy`, and whose parties have withdrawn the software in `rules`.
+    /// Parses a delegation record, and checks its delegators against the contract's `policy` and the software withdrawn
+    /// in `rules`.
     fn read(record: &Value, policy: &Map<String, Value>, rules: &Rules) -> Result<Self> {
         let object = |value: &Value| value.as_object().cloned();
         let claims = record
@@ -132,7 +136,8 @@ impl DelegatedPolicy {
         })
     }
 
-    /// Returns the claims that evidence must meet, for all kinds of evidence that the delegate admits under the voted policy.
+    /// Returns the claims that evidence must meet, covering every kind of evidence that the delegate admits under the
+    /// voted policy.
     pub(crate) fn required(&self, voted: &Map<String, Value>, rules: MatchingRules) -> Map<String, Value> {
         match (self.standing, rules) {
             (DelegatorStanding::Lapsed, _) | (DelegatorStanding::EndorsementUnknown, MatchingRules::Current) => {
@@ -143,7 +148,8 @@ impl DelegatedPolicy {
         }
     }
 
-    /// Explains why the delegate admits nobody, or no evidence of some kinds. Each reason comes with the kind that it is limited to.
+    /// Explains why the delegate's policy admits no evidence at all, or none of a particular kind. Each reason is
+    /// paired with the kind of evidence it applies to, or `None` if it applies to all kinds.
     pub(crate) fn obstacles(&self, voted: &Map<String, Value>) -> Vec<(Option<&'static str>, String)> {
         let of_kind = |kind: &'static EvidenceKind| {
             let why = kind.delegated_policy(voted, &self.claims).err()?;
@@ -163,10 +169,10 @@ impl DelegatedPolicy {
         vec![(None, reason.to_owned())]
     }
 
-    /// Adds the claims of a clean room that sets this policy.
+    /// Records the claims of a clean room that sets this policy.
     ///
     /// # Errors
-    /// 400 `InvalidInput` if [`MAX_DELEGATORS`] others have set it.
+    /// 400 `InvalidInput` if [`MAX_DELEGATORS`] other clean rooms have already set the policy.
     pub(crate) fn add_delegator(&mut self, claims: Claims) -> Result {
         if self.delegators.contains(&claims) {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Requests with evidence as clean rooms send them: their fields, keys and signature.
+//! Parsing of attested requests from clean rooms: their fields, public keys and signature.
 
 use std::ops::RangeInclusive;
 
@@ -10,24 +10,23 @@ use serde_json::Value;
 
 use crate::records::{self, invalid};
 
-/// Longest public key in PEM, in bytes. RSA of 8192 bits takes less than 1500.
+/// Maximum size of a PEM public key, in bytes. An 8192-bit RSA key needs fewer than 1500.
 const MAX_KEY_BYTES: usize = 4096;
-/// Lengths of the id of a request. A short one could be guessed from the release record.
+/// Allowed lengths of a request ID, in hex digits. A shorter ID could be guessed from the key release record.
 const REQUEST_ID_DIGITS: RangeInclusive<usize> = 32..=64;
-/// Length of a nonce in bytes.
 const NONCE_BYTES: usize = 32;
 
-/// A request with evidence that is not verified yet.
+/// A request whose evidence has not been verified yet.
 pub(crate) struct AttestedRequest {
     body: Value,
 }
 
 impl AttestedRequest {
-    /// Parses a request that must have evidence.
+    /// Parses a request that must contain evidence.
     ///
     /// # Errors
-    /// Without evidence: 401 for a caller with invalid credentials (D12), 400 `AttestationMissing` or `InvalidInput` for a
-    /// caller without credentials.
+    /// If the evidence is missing: 401 for a caller with invalid credentials (D12), or 400 `AttestationMissing` or
+    /// `InvalidInput` for a caller without credentials.
     pub(crate) fn read(caller: &Caller, input: &Input) -> Result<Self> {
         let body = if input.body.is_empty() {
             Ok(Value::Null)
@@ -55,12 +54,12 @@ impl AttestedRequest {
         })
     }
 
-    /// Returns a field of the body; `None` if it is absent or falsy.
+    /// Returns a field of the request body, or `None` if the field is absent or falsy.
     pub(crate) fn field(&self, name: &str) -> Option<&Value> {
         records::truthy_field(&self.body, name)
     }
 
-    /// Refuses a request without the key to wrap the response for.
+    /// Rejects a request that lacks the `encrypt` field, which holds the key to wrap the response for.
     ///
     /// # Errors
     /// 400 `EncryptionMissing`
@@ -69,10 +68,11 @@ impl AttestedRequest {
         self.field("encrypt").map(|_| ()).ok_or_else(missing)
     }
 
-    /// Verifies the signature of the request and returns the signed data.
+    /// Verifies the request's signature and returns the signed data.
     ///
     /// # Errors
-    /// 400 `InvalidInput` that names a field which is missing or not base64 or JSON (D4), `SignatureMismatch`.
+    /// 400 `InvalidInput`, identifying a field that is missing or is not valid base64 or JSON (D4); 400
+    /// `SignatureMismatch`.
     pub(crate) fn signed_data(&self) -> Result<Value> {
         let data = base64(self.body.get("data"), "data, the signed payload,")?;
         let mismatch = |_| ApiError::bad_request("SignatureMismatch", "Signature verification was not successful.");
@@ -90,7 +90,7 @@ impl AttestedRequest {
         })
     }
 
-    /// Returns the kind of the evidence, by the name of its platform.
+    /// Returns the kind of evidence selected by the request's `platform` field.
     pub(super) fn kind(&self) -> Result<&'static EvidenceKind> {
         let Some(platform) = self.field("platform") else {
             return Ok(EvidenceKind::of_unnamed());
@@ -119,7 +119,7 @@ impl AttestedRequest {
         base64(Some(nonce), "nonce")?.try_into().map(Some).map_err(wrong)
     }
 
-    /// Returns the id under which a clean room repeats a request whose answer was lost.
+    /// Returns the request ID, which a clean room reuses when it retries after a lost response.
     pub(crate) fn id(&self) -> Result<Option<String>> {
         let Some(id) = self.field("requestId") else {
             return Ok(None);
@@ -134,7 +134,7 @@ impl AttestedRequest {
         )))
     }
 
-    /// Returns the public key in `section`, in PEM, exactly as evidence binds it.
+    /// Returns the PEM public key in `section`, byte for byte as the evidence binds it.
     pub(super) fn public_key(&self, section: &str) -> Result<String> {
         let mismatch = |message: String| ApiError::bad_request("ReportDataMismatch", message);
         let key = self.body.get(section).and_then(|section| section.get("publicKey"));
@@ -153,7 +153,7 @@ impl AttestedRequest {
             .map_err(|_| invalid(format!("{section}.publicKey must be a PEM key, encoded as base64.")))
     }
 
-    /// Refuses a request with two different keys, since the evidence binds only one (D8).
+    /// Rejects a request whose signing and encryption keys differ, because the evidence binds only one key (D8).
     pub(super) fn check_single_key(&self) -> Result {
         let has_key = |section: &str| {
             self.body

@@ -1,7 +1,7 @@
-//! Clean room policies as they are voted, and their comparison with the claims of evidence.
+//! Voted clean room policies, and how they are matched against the claims in evidence.
 //!
-//! A policy is a table from claims to allowed values. Kinds of evidence have no claim names in common, so the claims of one
-//! kind form an alternative that only evidence of that kind can meet (D10).
+//! A policy maps claims to their allowed values. Different kinds of evidence share no claim names, so the claims for
+//! one kind form an alternative that only evidence of that kind can meet (D10).
 
 use std::borrow::Cow;
 
@@ -23,32 +23,33 @@ use crate::{
     terms::{self, Moment},
 };
 
-/// The date of evidence, and the time at which its age was judged. Both are in the record of a release, so audits can judge it
-/// again.
+/// The date of a clean room's evidence and the time at which its age was checked. Both go into the key release record
+/// so that audits can repeat the check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Dated {
-    /// The date, such as 20270131.
+    /// The evidence date as `YYYYMMDD`, such as 20270131.
     pub(crate) date: u64,
-    /// The time of [`terms::time`].
+    /// The time of the age check, as returned by [`terms::time`].
     pub(crate) judged_at: Moment,
 }
 
-/// Why evidence meets no policy, or gets nothing all the same.
+/// The reason that evidence is refused: it either meets no policy, or meets one but its software is blocked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PolicyMismatch {
     /// The contract has no policy.
     NoPolicy,
-    /// The claims meet neither the policy of the contract nor that of the delegate.
+    /// The claims meet neither the contract's policy nor the delegate's policy.
     ClaimsDiffer,
     /// A party has withdrawn the software.
     Withdrawn,
-    /// A party has withdrawn software, and the evidence lacks these claims, so it does not say what runs.
+    /// A party has withdrawn a software version, and the evidence lacks the listed claims, which are needed to identify
+    /// the running version.
     NotIdentified(&'static [&'static str]),
-    /// The release of the software waits for a vote.
+    /// The software version is on hold pending a vote.
     Held,
 }
 
-/// Returns whether evidence with these claims meets a policy of a contract now.
+/// Returns whether evidence with the given claims currently meets one of a contract's policies.
 ///
 /// # Errors
 /// 500 if the policy is invalid.
@@ -62,10 +63,10 @@ pub(crate) fn meets(
     Ok(for_kind(policy, kind)?.is_met(&present))
 }
 
-/// Returns the claims of evidence as a policy judges them now: with its age, if the policy limits that.
+/// Returns the claims to compare with a policy, adding the evidence's current age if the policy limits it.
 ///
 /// # Errors
-/// 500 if a record of a member is invalid.
+/// 500 if a member record is invalid.
 pub(crate) fn at_present<'a>(
     tx: &mut Tx,
     (contract, policy): (&str, &Map<String, Value>),
@@ -79,7 +80,7 @@ pub(crate) fn at_present<'a>(
 }
 
 impl Dated {
-    /// Returns `None` if the policy does not limit the age, or the evidence has no date.
+    /// Returns `None` if the policy does not limit the age of evidence, or if the evidence has no date.
     pub(super) fn new(
         tx: &mut Tx,
         (contract, policy): (&str, &Map<String, Value>),
@@ -98,7 +99,8 @@ impl Dated {
 }
 
 impl PolicyMismatch {
-    /// Returns the text of the refusal. `has_delegate` tells whether the policy of a delegate was compared too.
+    /// Returns the error message for the refusal. `has_delegate` indicates whether a delegate's policy was also
+    /// checked.
     pub(crate) fn message(self, has_delegate: bool) -> String {
         match self {
             Self::NoPolicy => "The clean room policy is missing. Please propose a new clean room policy.".into(),
@@ -127,7 +129,7 @@ impl PolicyMismatch {
 
 // Voted policies.
 
-/// A policy that replaces the present one from a date on.
+/// A policy that is scheduled to replace a contract's current policy at a given time.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct NextPolicy {
@@ -137,7 +139,8 @@ pub(crate) struct NextPolicy {
     pub(crate) proposal_id: String,
 }
 
-/// Returns the policy that will replace that of a contract. `clock` is that of the node, in milliseconds since 1970.
+/// Returns the contract's scheduled policy if it has not taken effect yet. `clock` is the node's clock, in milliseconds
+/// since the Unix epoch.
 ///
 /// # Errors
 /// 500 if the record is invalid.
@@ -159,7 +162,7 @@ pub(crate) struct AnnouncedPolicy {
 }
 
 impl NextPolicy {
-    /// Returns the policy for a response.
+    /// Converts the scheduled policy to its API response form.
     pub(crate) fn shown(self) -> AnnouncedPolicy {
         AnnouncedPolicy {
             from: self.from,
@@ -169,12 +172,12 @@ impl NextPolicy {
     }
 }
 
-/// Returns the table of the voted policy of a contract.
+/// Returns the name of the table that holds a contract's voted policy.
 pub(crate) fn policy_table(contract: &str) -> String {
     format!("{POLICIES}{contract}")
 }
 
-/// As [`next`], also if the policy has replaced the earlier one already.
+/// Returns the contract's scheduled policy. Unlike [`next`], this includes a policy that has already taken effect.
 ///
 /// # Errors
 /// 500 if the record is invalid.
@@ -187,8 +190,8 @@ pub(crate) fn stored_next(tx: &mut Tx, contract: &str) -> Result<Option<NextPoli
         .map_err(|why| records::invalid_record(NEXT_POLICIES, why))
 }
 
-/// Returns the policy of a contract that is in force, with the claims of every kind of evidence; empty if there is none. `clock`
-/// is that of the node, in milliseconds since 1970.
+/// Returns the policy in force for a contract, with the claims for every kind of evidence. The result is empty if there
+/// is no policy. `clock` is the node's clock, in milliseconds since the Unix epoch.
 ///
 /// # Errors
 /// 500 if a table is invalid.
@@ -205,7 +208,8 @@ pub(crate) fn of_contract(tx: &mut Tx, contract: &str, clock: u64) -> Result<Map
         .collect()
 }
 
-/// Returns the part of a policy that applies to one kind of evidence, with the claims that it implies (D54); empty if there is none.
+/// Returns the part of a policy that applies to one kind of evidence, including implied claims (D54). The result is
+/// empty if the policy does not cover that kind.
 ///
 /// # Errors
 /// 500 if the claims are invalid.
@@ -221,11 +225,12 @@ pub(crate) fn as_written(claims: &Map<String, Value>) -> Result<Policy> {
     Policy::from_json(claims).map_err(|why| records::invalid_record("a clean room policy", why))
 }
 
-/// Returns the claims of evidence that a policy names, and those that identify the software. If the policy limits the age, that was
-/// judged, and counts as 0 from now on: what a clean room delegates does not end when its evidence is renewed.
+/// Selects the evidence claims that the policy mentions or that identify the software. If the policy limits the age of
+/// evidence, the age has already been checked and is recorded as 0, so that a clean room's delegations do not lapse
+/// when its evidence is renewed.
 pub(crate) fn named_claims(policy: &Map<String, Value>, kind: &EvidenceKind, claims: &Claims) -> Claims {
     let policy = with_defaults(kind.part(policy));
-    // The digest tells later whether the software was withdrawn.
+    // Keep the software digest, which is needed later to check whether the software has been withdrawn.
     let is_named = |name: &String| policy.contains_key(name) || kind.identifies_software(name);
     let named = claims.iter().filter(|(name, _)| kind.has(name) && is_named(name));
     let age = kind.age().filter(|(age, _)| policy.contains_key(*age));
@@ -233,7 +238,7 @@ pub(crate) fn named_claims(policy: &Map<String, Value>, kind: &EvidenceKind, cla
     named.chain(age.map(|(age, _)| (age.to_owned(), 0.into()))).collect()
 }
 
-/// Returns whether claims of [`named_claims`] meet a policy, which may have changed since.
+/// Returns whether claims selected by [`named_claims`] meet `policy`, which may have changed since they were selected.
 ///
 /// # Errors
 /// 500 if the policy is invalid.
@@ -250,20 +255,23 @@ pub(crate) fn is_met(policy: &Map<String, Value>, claims: &Claims, rules: Matchi
     Ok(false)
 }
 
-/// The rules by which a service compares evidence with policies. Records state them, so that audits can apply the rules of their time.
+/// The version of the rules for matching evidence against policies. Records include the version, so that audits can
+/// apply the rules that were in effect at the time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MatchingRules {
-    /// Earlier versions compared only the claims that a policy or a delegate listed.
+    /// Only the claims explicitly listed in a contract's or delegate's policy are compared, as in older versions of
+    /// cgs.
     AsWritten,
     /// Policies imply an endorser (D54), and delegates inherit voted claims (D55).
     Current,
 }
 
 impl MatchingRules {
-    /// Field of a record that states the rules, and its value for [`Self::Current`]. Earlier versions wrote no such field.
+    /// The name of the record field that holds the rules version, and its value for [`Self::Current`]. Records from
+    /// older versions of cgs lack this field.
     pub(crate) const FIELD: (&'static str, u64) = ("policyRules", 2);
 
-    /// Returns the rules under which a release, a charge or a step of a question was recorded.
+    /// Returns the rules under which a key release, a budget charge or a step of a question was recorded.
     pub(crate) fn of_record(record: &Value) -> Self {
         match record.get(Self::FIELD.0) {
             Some(_) => Self::Current,
@@ -272,7 +280,7 @@ impl MatchingRules {
     }
 }
 
-/// Name of a delegate: the kind of the delegated item, for example `secrets`, and its id.
+/// Identifies a delegate by the kind of the delegated item, such as `secrets`, and the item's ID.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct DelegateName<'a> {
     pub(crate) kind: &'a str,
@@ -280,12 +288,12 @@ pub(crate) struct DelegateName<'a> {
 }
 
 impl DelegateName<'_> {
-    /// Returns `kind/id`, the name of the policy in release records.
+    /// Returns `kind/id`, which identifies the policy in key release records.
     pub(crate) fn name(self) -> String {
         format!("{}/{}", self.kind, self.id)
     }
 
-    /// Returns the key of its policy.
+    /// Returns the table key under which the delegate's policy is stored.
     pub(super) fn key(self) -> Vec<u8> {
         records::composite_key(self.kind, self.id)
     }

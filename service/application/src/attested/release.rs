@@ -1,4 +1,5 @@
-//! The only way out for data that clean rooms are given, and the record of it (D33). `crate::attested` has the invariant.
+//! Key release: the only path by which data leaves the service for a clean room, and the ledger record of each release
+//! (D33). See `crate::attested` for the invariant.
 
 mod audit;
 mod history;
@@ -29,13 +30,14 @@ pub(crate) use audit::policy_difference;
 pub use audit::{earlier_rules_gap, inconsistency, is_under_earlier_rules, policy_of, unmet_claim};
 pub use history::{HISTORY, ListedRelease};
 
-/// Slots for each item of a contract. Two pieces of evidence in one slot only cause more records.
+/// Number of consent report slots for each item of a contract. A collision between two evidence digests only causes
+/// extra records.
 const SLOTS: u8 = 64;
 
-/// Result of a handler.
+/// The output of an attested handler.
 ///
-/// One with a release comes from this module only. An [`Output`] converts into one without: an acknowledgement or public data,
-/// whose JSON is a `T`.
+/// Only this module can create an output that contains a key release. An [`Output`] converts into an output without
+/// one: an acknowledgement or public data, whose JSON body has the type `T`.
 #[derive(Debug)]
 pub struct AttestedOutput<T = Untyped> {
     output: Output<T>,
@@ -43,39 +45,40 @@ pub struct AttestedOutput<T = Untyped> {
     release: Option<PendingRelease>,
 }
 
-/// Result of a handler that answers clean rooms.
+/// The result of a handler for clean room requests.
 pub type AttestedResult<T = Untyped> = Result<AttestedOutput<T>, HandlerError>;
 
-/// Metadata of a release as it is stored in the ledger, without the released data; or of a charge.
+/// The ledger record of a key release or a budget charge. It holds only metadata, never the released data.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReleaseRecord {
     table: &'static str,
     contract: String,
     evidence: Digest,
     fields: Map<String, Value>,
-    /// Time at which the age of the evidence was judged, if the policy limits it.
+    /// The time at which the evidence's age was checked, if the policy limits the age.
     judged_at: Option<Moment>,
 }
 
-/// A released item, for the release record.
+/// Describes a released item for the key release record.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ReleasedItem<'a> {
     /// `secret`, `token`, `certificate`, `signature`, `consent`, `document-consent`, `document` or `boot`.
     pub(crate) kind: &'a str,
-    /// Id of the item within its kind.
+    /// The item's ID within its kind.
     pub(crate) id: &'a str,
-    /// Statements of a token or certificate to relying parties, by name. The clean room chooses them, so the record holds it
-    /// accountable.
+    /// Named assertions that a token or certificate makes to relying parties. The clean room chooses them, so they are
+    /// recorded to hold it accountable.
     pub(crate) statements: &'a [(&'static str, &'a str)],
-    /// Distinguishes the item from others of its kind, the same when the request is repeated: the version of a secret, all
-    /// claims of a token. The record has a digest of it, so it must not tell the item itself. Empty for items that no limit counts.
+    /// A value that distinguishes the item from others of its kind and stays the same on a retry, such as a secret's
+    /// version or all of a token's claims. The record contains a digest of this value, so it must not reveal the item
+    /// itself. Empty for items that do not count towards any limit.
     pub(crate) content: &'a str,
 }
 
-/// Function that makes the released bytes.
+/// A deferred function that produces the bytes to release.
 type Make = Box<dyn FnOnce() -> Result<Zeroizing<Vec<u8>>> + Send>;
 
-/// Data to wrap for a clean room once the transaction with its release record is committed.
+/// Data to be wrapped for a clean room once the transaction containing its key release record is committed.
 pub struct PendingRelease {
     make: Make,
     recipient: ResponseKey,
@@ -83,25 +86,25 @@ pub struct PendingRelease {
 }
 
 impl<T> AttestedOutput<T> {
-    /// Returns the response; [`PendingRelease::finish`] replaces its body, if there is a release.
+    /// Returns the response. If there is a key release, [`PendingRelease::finish`] provides the actual body.
     #[must_use]
     pub fn output(&self) -> &Output<T> {
         &self.output
     }
 
-    /// Returns the release record that the handler has written. The node limits the rate of these records.
+    /// Returns the key release record that the handler wrote. The node rate-limits these records.
     #[must_use]
     pub fn record(&self) -> Option<&ReleaseRecord> {
         self.record.as_ref()
     }
 
-    /// Returns the response, and the release to finish after the commit.
+    /// Splits the output into the response and the key release to finish after the commit.
     #[must_use]
     pub fn into_parts(self) -> (Output<T>, Option<PendingRelease>) {
         (self.output, self.release)
     }
 
-    /// Returns the same result without the type of its body.
+    /// Erases the type of the response body.
     #[must_use]
     pub fn untyped(self) -> AttestedOutput {
         AttestedOutput {
@@ -123,19 +126,20 @@ impl<T> From<Output<T>> for AttestedOutput<T> {
 }
 
 impl ReleaseRecord {
-    /// Returns the id of the contract.
+    /// Returns the contract ID.
     #[must_use]
     pub fn contract(&self) -> &str {
         &self.contract
     }
 
-    /// Returns the digest that identifies the evidence of the clean room.
+    /// Returns the digest that identifies the clean room's evidence.
     #[must_use]
     pub fn evidence(&self) -> &Digest {
         &self.evidence
     }
 
-    /// Adds the time by which the terms of the contract were judged, and how the release was counted.
+    /// Adds the time at which the contract's terms were evaluated, and how the key release counted towards their
+    /// limits.
     fn charged(mut self, charge: CountedRelease, request: Option<&str>, context: &AttestedContext) -> Self {
         let judged_at = charge.judged_at.or(self.judged_at);
         add_some(&mut self.fields, "time", judged_at.map(|time| time.to_string()));
@@ -172,8 +176,8 @@ impl ReleaseRecord {
         to_js_text(&Value::Object(self.fields.clone()))
     }
 
-    /// Writes the record, and the evidence that it names. Returns SHA-256 of the record, the claims digest in the receipt of its
-    /// transaction.
+    /// Stores the record and the evidence it refers to. Returns the record's SHA-256, which becomes the claims digest
+    /// in the transaction's receipt.
     fn write(&self, tx: &mut Tx, context: &AttestedContext) -> Result<Digest> {
         evidence::keep(tx, &self.contract, &self.evidence, context.caches())?;
         let text = self.text();
@@ -183,7 +187,7 @@ impl ReleaseRecord {
     }
 }
 
-/// Adds what the clean room has proven to a record.
+/// Adds the clean room's evidence digest, matched policy and attested software to a record.
 fn with_proof(mut record: Map<String, Value>, request: &AdmittedRequest) -> Map<String, Value> {
     record.insert("evidenceDigest".into(), hex::encode(request.evidence()).into());
     record.insert("policy".into(), request.policy().name.as_str().into());
@@ -210,11 +214,11 @@ impl PendingRelease {
         })
     }
 
-    /// Makes the data and wraps it for the clean room, `{value}`, or for the session key of a pod. Takes the time of an RSA
-    /// private-key operation. Only the node calls this, after the commit.
+    /// Produces the data and wraps it, either for the clean room's key (as `{value}`) or for a pod's session key. This
+    /// takes about as long as an RSA private-key operation. Only the node calls this method, after the commit.
     ///
     /// # Errors
-    /// 500 if that fails. Errors of the client were found before the record was committed.
+    /// 500 if producing or wrapping the data fails. Client errors are detected before the record is committed.
     pub fn finish(self) -> Result<Body> {
         let bytes = (self.make)()?;
         let failed = |why: crypto::CryptoError| ApiError::internal(format!("failed to wrap the response: {why}"));
@@ -234,11 +238,12 @@ impl fmt::Debug for PendingRelease {
     }
 }
 
-/// Releases data to a clean room: checks the consent and the terms of the contract, counts the release, writes its record, and
-/// defers `make` until the commit.
+/// Releases data to a clean room. Checks consent and the contract's terms, counts the key release towards its limits,
+/// writes the record, and defers `make` until after the commit.
 ///
 /// # Errors
-/// 403 `ContractNotAccepted`, `ContractDisabled`, `ContractEnded`, `PartyMissing` or `LimitReached`; 400 `InvalidInput` if the key of the clean room cannot wrap.
+/// 403 `ContractNotAccepted`, `ContractDisabled`, `ContractEnded`, `PartyMissing` or `LimitReached`; 400 `InvalidInput`
+/// if the clean room's key cannot be used for wrapping.
 pub(crate) fn release(
     tx: &mut Tx,
     context: &AttestedContext,
@@ -261,10 +266,12 @@ pub(crate) fn release(
     })
 }
 
-/// Returns what identifies a request when it is repeated; `None` for one without an id, which always counts.
+/// Returns the digest used to recognise a retried request, or `None` if the request has no ID and therefore always
+/// counts towards the limit.
 ///
-/// A secret stays the same, and who has the key has it already. So the key alone identifies a request for one: a program that fails and
-/// starts again in the same clean room does not use up the limit. Other items are made anew, and need the same id, which is random.
+/// A secret does not change, and the holder of the clean room's key has already received it, so the key alone
+/// identifies a request for a secret. A workload that crashes and restarts in the same clean room therefore does not
+/// use up the limit. Other items are generated afresh, so a retry must also carry the same random ID.
 fn request_digest(request: &AdmittedRequest, item: ReleasedItem<'_>) -> Option<String> {
     let id = request.id()?;
     let id = if item.kind == LimitedKind::Secret.name() {
@@ -275,8 +282,8 @@ fn request_digest(request: &AdmittedRequest, item: ReleasedItem<'_>) -> Option<S
     Some(digest_of([id, request.key()?, item.kind, item.content]))
 }
 
-/// Returns what identifies a charge when it is repeated, as [`request_digest`]. Nothing is encrypted for the key of the clean room, which
-/// is another one once its sidecar was started again.
+/// Returns the digest used to recognise a retried budget charge. Unlike [`request_digest`], it omits the clean room's
+/// key, because nothing is encrypted for that key and it changes when the sidecar restarts.
 pub(crate) fn charge_digest(request: &AdmittedRequest, content: &str) -> Option<String> {
     Some(digest_of([request.id()?, "", "charge", content]))
 }
@@ -286,10 +293,11 @@ fn digest_of(parts: [&str; 4]) -> String {
     hex::encode(sha256(&parts.concat()))
 }
 
-/// Releases the key of a result to a member or user: checks the consent, records the step, and defers `make` until the commit.
+/// Releases a result's key to a member or user. Checks consent, records the step, and defers `make` until after the
+/// commit.
 ///
 /// # Errors
-/// 403 `ContractNotAccepted` or `ContractDisabled`; 400 `InvalidInput` if the key of the caller cannot wrap.
+/// 403 `ContractNotAccepted` or `ContractDisabled`; 400 `InvalidInput` if the caller's key cannot be used for wrapping.
 pub(crate) fn release_result(
     tx: &mut Tx,
     context: &AttestedContext,
@@ -314,10 +322,11 @@ pub(crate) fn release_result(
     })
 }
 
-/// Wraps a document that is public in the ledger, without a release record.
+/// Wraps a document that is already public in the ledger, without writing a key release record.
 ///
 /// # Errors
-/// 400 `InvalidInput` if the key of the clean room cannot wrap; 500 if the transaction has read a private table.
+/// 400 `InvalidInput` if the clean room's key cannot be used for wrapping; 500 if the transaction has read a private
+/// table.
 pub(crate) fn release_public(
     tx: &Tx,
     context: &AttestedContext,
@@ -338,11 +347,12 @@ pub(crate) fn release_public(
     })
 }
 
-/// Reports consent to a clean room, in the clear, and writes the release record. Nothing is written if the last report for the
-/// same evidence was equal; `last_change` distinguishes a consent that was withdrawn and given again.
+/// Reports the consent status to a clean room, unwrapped, and writes the key release record. Nothing is written if the
+/// last report for the same evidence was identical. `last_change` ensures that consent which was withdrawn and granted
+/// again counts as a new report.
 ///
 /// # Errors
-/// 500 if the terms of the contract are invalid.
+/// 500 if the contract's terms are invalid.
 pub(crate) fn report_consent<T>(
     tx: &mut Tx,
     context: &AttestedContext,
@@ -370,10 +380,11 @@ pub(crate) fn report_consent<T>(
     })
 }
 
-/// Records a charge, and answers it in the clear: the sums of budgets and the texts of analyses are public.
+/// Records a budget charge and returns an unwrapped response, because budget totals and the source text of analyses are
+/// public.
 ///
 /// # Errors
-/// 500 if a record of evidence is invalid.
+/// 500 if an evidence record is invalid.
 pub(crate) fn record_charge(
     tx: &mut Tx,
     context: &AttestedContext,
@@ -390,10 +401,11 @@ pub(crate) fn record_charge(
     })
 }
 
-/// Returns what a clean room has proven that changes a record at `time`, for that record. Keeps its evidence.
+/// Stores the evidence of a clean room that modifies a record at `time`, and returns the attestation fields to add to
+/// that record.
 ///
 /// # Errors
-/// 500 if a record of evidence is invalid.
+/// 500 if an evidence record is invalid.
 pub(crate) fn proof_of(
     tx: &mut Tx,
     context: &AttestedContext,
@@ -406,8 +418,9 @@ pub(crate) fn proof_of(
     Ok(with_proof(record, request))
 }
 
-/// Returns the slot of a report: SHA-256 of contract and item, and a number below [`SLOTS`] from the evidence. This bounds the
-/// table, however much evidence clean rooms present.
+/// Returns the table key for a consent report: the SHA-256 of the contract and item, followed by a number below
+/// [`SLOTS`] derived from the evidence. This bounds the table's size regardless of how much distinct evidence clean
+/// rooms present.
 fn report_slot(request: &AdmittedRequest, item: ReleasedItem<'_>) -> Vec<u8> {
     let slot = request.evidence().first().map_or(0, |byte| byte % SLOTS);
     let digests = [request.contract().as_bytes(), item.kind.as_bytes(), item.id.as_bytes()].map(sha256);

@@ -1,7 +1,7 @@
 //! Verification of requests that carry evidence.
 //!
-//! The checks have the order of the reference: there is evidence; it is valid; it meets the policy; it binds the key that the
-//! response is wrapped for, or that signs the request.
+//! The checks run in the same order as in Azure CGS. The evidence must be present, be valid, meet the policy, and bind
+//! the key that wraps the response or signs the request.
 
 use attestation::{BindingError, Claims, EvidenceKind};
 use crypto::{Digest, JweRecipient, wrap};
@@ -36,57 +36,58 @@ pub(crate) struct AdmittedRequest {
     policy: MatchedPolicy,
     kind: &'static EvidenceKind,
     claims: Claims,
-    /// `None` for [`KeyBinding::None`].
+    /// The key that the evidence binds, or `None` for [`KeyBinding::None`].
     key: Option<BoundKey>,
     id: Option<String>,
 }
 
-/// A key that evidence binds, exactly as it does.
+/// A public key in the exact encoding that the evidence binds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum BoundKey {
-    /// In PEM.
+    /// A PEM-encoded public key.
     Pem(String),
-    /// The session key of a pod, as a JSON Web Key.
+    /// A pod's session key, as a JSON Web Key.
     Jwk(String),
 }
 
-/// Key that a response is encrypted for.
+/// The public key that a response is encrypted for.
 pub(super) enum ResponseKey {
-    /// The RSA key of a clean room, in PEM.
+    /// A clean room's PEM-encoded RSA key.
     CleanRoom(String),
-    /// The session key of a pod.
+    /// A pod's session key.
     Pod(JweRecipient),
 }
 
-/// Proof of a session of the key broker: the claims of verified evidence, and the key that it binds.
+/// The attestation result for a key broker session: the claims from verified evidence, and the key that the evidence
+/// binds.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct SessionProof {
     pub(crate) kind: &'static EvidenceKind,
     pub(crate) claims: Claims,
-    /// Identifies the evidence.
+    /// The digest that identifies the evidence.
     pub(crate) evidence: Digest,
-    /// A JSON Web Key, canonical; `None` for those who are given no data.
+    /// The session key as a canonical JSON Web Key, or `None` for callers that receive no data.
     pub(crate) key: Option<String>,
-    /// Random id of the session, under which a request can be repeated.
+    /// The random session ID, used to recognise retried requests.
     pub(crate) id: Option<String>,
 }
 
-/// Key of a request that its evidence must bind.
+/// Selects which of a request's keys its evidence must bind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum KeyBinding {
-    /// `encrypt.publicKey`: for releases, and for writes except events.
+    /// `encrypt.publicKey`, used for key releases and for all writes except events.
     Encryption,
-    /// `sign.publicKey`: for events.
+    /// `sign.publicKey`, used for events.
     Signing,
-    /// No key: the consent may be reported to every holder of the evidence (S6).
+    /// No key. Consent status may be reported to anyone who holds the evidence (S6).
     None,
 }
 
 impl AttestedRequest {
-    /// Verifies that the evidence meets the policy of the contract, or that of a delegate, and binds `encrypt.publicKey`.
+    /// Verifies that the evidence meets the contract's or the delegate's policy and binds `encrypt.publicKey`.
     ///
     /// # Errors
-    /// As [`Self::verify_binding`].
+    /// See [`Self::verify_binding`].
     pub(crate) fn verify(
         &self,
         tx: &mut Tx,
@@ -97,14 +98,19 @@ impl AttestedRequest {
         self.verify_binding(tx, context, contract, delegate, KeyBinding::Encryption)
     }
 
-    /// Verifies that the evidence meets the policy of the contract, or that of a delegate, and has the given key binding.
+    /// Verifies that the evidence meets the contract's or the delegate's policy and binds the key selected by
+    /// `binding`.
     ///
     /// # Errors
-    /// 400 `UnsupportedPlatform`; `InvalidInput` for a malformed nonce; `NonceUnknown` for a nonce that this service has not
-    /// issued or that was used; `NonceMissing` if a policy would be met by fresh evidence; `VerifySnpAttestationFailed` for
-    /// evidence that is invalid or meets no policy; `SoftwareNotProven` if the signed statement about the software is missing or
-    /// does not count; 403 `SoftwareWithdrawn` or `SoftwareHeld` if a party has stopped it; `ReportDataMismatch` if it binds another
-    /// key or nonce, or if the request has two different keys (D8).
+    /// - 400 `UnsupportedPlatform` for an unknown platform.
+    /// - 400 `InvalidInput` for a malformed nonce.
+    /// - 400 `NonceUnknown` for a nonce that this service did not issue or that has already been used.
+    /// - 400 `NonceMissing` if fresh evidence would meet a policy.
+    /// - 400 `VerifySnpAttestationFailed` if the evidence is invalid or meets no policy.
+    /// - 400 `SoftwareNotProven` if the signed software statement is missing or is not accepted.
+    /// - 403 `SoftwareWithdrawn` or `SoftwareHeld` if a party has blocked the software.
+    /// - 400 `ReportDataMismatch` if the evidence binds a different key or nonce, or if the request contains two
+    ///   different keys (D8).
     pub(crate) fn verify_binding(
         &self,
         tx: &mut Tx,
@@ -160,16 +166,16 @@ impl AttestedRequest {
         })
     }
 
-    /// Has the evidence verified, without comparing it with a policy.
+    /// Returns the verification result for the request's evidence, without matching it against a policy.
     ///
     /// # Errors
-    /// Those of [`Self::verify_binding`] for evidence that cannot be parsed.
+    /// The same errors as [`Self::verify_binding`] for evidence that cannot be parsed.
     pub(crate) fn evidence(&self, context: &AttestedContext) -> Result<RequestEvidence, HandlerError> {
         let kind = self.kind()?;
         let nonce = self.nonce()?;
         let attestation = self.field("attestation").unwrap_or(&Value::Null);
         if attestation.get("evidence").is_none() {
-            // Clients of the reference match the beginning of this text.
+            // Azure CGS clients match on the start of this message.
             let text = "cannot read property 'replace' of undefined: attestation must be an object with evidence and \
                  endorsements.";
             return Err(verification_failed(text.into()).into());
@@ -187,7 +193,8 @@ impl AttestedRequest {
 }
 
 impl SignedClaims {
-    /// Returns the refusal of evidence. `needs_release` tells whether the policy admits software by the signature of its maker.
+    /// Builds the error response for evidence that was not admitted. `needs_release` indicates whether the policy
+    /// admits software by its publisher's signature.
     fn refuse(&self, why: PolicyMismatch, needs_release: bool, has_delegate: bool) -> ApiError {
         let message = why.message(has_delegate);
         match (why, &self.refusal) {
@@ -209,15 +216,16 @@ impl SignedClaims {
     }
 }
 
-/// Result of verifying evidence, and the kind of policy claims that it has.
+/// The verification result for a request's evidence, and the kind of evidence, which selects the policy claims that
+/// apply.
 pub(crate) struct RequestEvidence {
     pub(crate) kind: &'static EvidenceKind,
     pub(crate) verified: VerifiedEvidence,
 }
 
 impl AdmittedRequest {
-    /// Compares what a session proves with the policy of a contract, or that of a delegate. `clock` is that of the node, in
-    /// milliseconds since 1970.
+    /// Matches a key broker session's claims against the contract's or the delegate's policy. `clock` is the node's
+    /// clock, in milliseconds since the Unix epoch.
     ///
     /// # Errors
     /// 500 if a policy is invalid.
@@ -252,12 +260,11 @@ impl AdmittedRequest {
         &self.contract
     }
 
-    /// Returns the kind of the evidence, which selects the claims of policies.
+    /// Returns the kind of evidence, which selects the policy claims that apply.
     pub(crate) fn kind(&self) -> &'static EvidenceKind {
         self.kind
     }
 
-    /// Returns the claims of the evidence.
     pub(crate) fn claims(&self) -> &Claims {
         &self.claims
     }
@@ -272,7 +279,7 @@ impl AdmittedRequest {
         &self.policy
     }
 
-    /// Returns the id that the clean room has chosen for the request.
+    /// Returns the request ID that the clean room chose.
     pub(super) fn id(&self) -> Option<&str> {
         self.id.as_deref()
     }
@@ -287,7 +294,7 @@ impl AdmittedRequest {
     /// Returns the key to encrypt the response for.
     ///
     /// # Errors
-    /// 400 `InvalidInput` if it is not a key that can encrypt.
+    /// 400 `InvalidInput` if the key cannot be used for encryption.
     pub(super) fn recipient(&self) -> Result<ResponseKey> {
         let wrong = |why| invalid(format!("encrypt.publicKey cannot be used to wrap the response: {why}."));
         match &self.key {
@@ -306,10 +313,12 @@ impl AdmittedRequest {
     }
 }
 
-/// Authorises a member or user, or verifies the evidence of a clean room of the contract, which need not bind a key (S6).
+/// Authorises a member or user, or else verifies the evidence of one of the contract's clean rooms. The evidence does
+/// not have to bind a key (S6).
 ///
 /// # Errors
-/// As [`authorise`]; for a clean room as [`AttestedRequest::read`] and [`AttestedRequest::verify_binding`].
+/// Any error from [`authorise`] or, for a clean room, from [`AttestedRequest::read`] and
+/// [`AttestedRequest::verify_binding`].
 pub(crate) fn authorise_or_verify(
     tx: &mut Tx,
     caller: &Caller,
@@ -327,7 +336,8 @@ pub(crate) fn authorise_or_verify(
         .map(Some)
 }
 
-/// 400 `NonceMissing`: fresh evidence would meet the policy. Clients that can obtain some retry on this code.
+/// Builds the 400 `NonceMissing` error, which means that fresh evidence would meet the policy. Clients that can obtain
+/// fresh evidence retry on this code.
 fn nonce_required() -> ApiError {
     let text =
         "The policy requires the evidence to include a nonce from this service. Request one with GET /app/nonce.";

@@ -1,7 +1,9 @@
-//! Signed statements about what a clean room runs, and the claims that they add to those of its evidence: the statement of the maker
-//! of its software, which it brings beside the evidence, and the endorsement of its utility VM, which is in the evidence.
+//! Signed statements about what a clean room runs, and the claims that they add to its evidence. There are two kinds:
+//! the software publisher's statement, which the clean room sends alongside the evidence, and the UVM endorsement,
+//! which is part of the evidence.
 //!
-//! A statement counts with the receipt of a ledger that the members have voted. It is verified offline, with the voted keys.
+//! A statement is accepted only with a receipt from a ledger that the members have voted to trust. It is verified
+//! offline, using that ledger's voted keys.
 
 use std::sync::Arc;
 
@@ -24,36 +26,36 @@ use crate::{
     terms::RECOVERIES,
 };
 
-/// Field of a request with statements about the software.
+/// The request field that holds the signed software statements.
 const FIELD: &str = "softwareStatements";
 
-/// A statement to verify with the keys of the voted ledgers.
+/// A signed statement awaiting verification against the keys of the trusted ledgers.
 #[derive(Debug)]
 pub struct UnverifiedStatement {
-    /// Identifies statement and keys.
+    /// A digest of the statement and the ledger keys, used as the cache key.
     id: Digest,
     message: Vec<u8>,
     ledgers: Ledgers,
 }
 
-/// A statement whose verification has ended.
+/// The outcome of verifying a signed statement, whether it passed or failed.
 #[derive(Debug, Clone)]
 pub struct CheckedStatement {
     pub(super) id: Digest,
     pub(super) outcome: StatementOutcome,
 }
 
-/// Claims of evidence with those of signed statements.
+/// The claims from a clean room's evidence, combined with the claims from its signed statements.
 pub(crate) struct SignedClaims {
     pub(crate) claims: Claims,
-    /// Why the statement about the software does not count, if one was brought.
+    /// The reason that the software statement was rejected, if the clean room sent one.
     pub(crate) refusal: Option<Rejection>,
-    /// Whether a statement about the software counts.
+    /// Whether a software statement was accepted.
     pub(crate) has_release: bool,
 }
 
 impl UnverifiedStatement {
-    /// Verifies signature, receipts and issuer.
+    /// Verifies the statement's signature, receipts and issuer.
     #[must_use]
     pub fn verify(self) -> CheckedStatement {
         let outcome = statement::verify(&self.message, &self.ledgers, &mut Trail::new());
@@ -64,10 +66,11 @@ impl UnverifiedStatement {
     }
 }
 
-/// Adds what signed statements say to the claims of verified evidence.
+/// Extends the claims of verified evidence with the claims from signed statements.
 ///
 /// # Errors
-/// 400 `InvalidInput` for malformed statements in the request; [`HandlerError::Needs`] until they are verified.
+/// 400 `InvalidInput` if the request contains malformed statements; [`HandlerError::Needs`] until the statements have
+/// been verified.
 pub(crate) fn add_claims(
     tx: &mut Tx,
     context: &AttestedContext,
@@ -107,7 +110,7 @@ pub(crate) fn add_claims(
     Ok(signed)
 }
 
-/// Returns the statements that a clean room has brought.
+/// Decodes the signed statements in a clean room's request.
 fn read(request: &AttestedRequest) -> Result<Vec<Vec<u8>>> {
     let Some(field) = request.field(FIELD) else {
         return Ok(Vec::new());
@@ -123,12 +126,12 @@ fn read(request: &AttestedRequest) -> Result<Vec<Vec<u8>>> {
     statements.collect::<Option<_>>().ok_or_else(wrong)
 }
 
-/// The voted ledgers.
+/// The ledgers whose receipts the members have voted to trust.
 struct VotedLedgers {
-    /// Their names and keys.
+    /// The name and keys of each trusted ledger.
     records: Vec<(Bytes, Bytes)>,
-    /// The recoveries of this service, each with its key before and after. Its members have opened it under the next key, so that counts
-    /// where the earlier one does.
+    /// This service's key before and after each disaster recovery. The members opened the recovered service under the
+    /// new key, so the new key is trusted wherever the previous key is.
     own: Vec<(PublicKey, PublicKey)>,
 }
 
@@ -161,10 +164,10 @@ impl VotedLedgers {
         }
     }
 
-    /// Returns the result of verifying a statement.
+    /// Returns the verification result for a signed statement.
     ///
     /// # Errors
-    /// [`HandlerError::Needs`] until there is one.
+    /// [`HandlerError::Needs`] until the statement has been verified.
     fn verify(&self, context: &AttestedContext, message: &[u8]) -> Result<StatementOutcome, HandlerError> {
         let id = self.identify(message);
         let own = context.statements.iter().find(|one| one.id == id);
@@ -190,7 +193,7 @@ impl VotedLedgers {
         hasher.finish()
     }
 
-    /// Returns the keys. One that cannot be used counts as missing.
+    /// Returns the keys of the trusted ledgers, skipping unusable keys.
     fn keys(&self) -> Ledgers {
         let mut ledgers = Ledgers::default();
         for (name, record) in &self.records {

@@ -1,4 +1,5 @@
-//! The stored authority of a contract, and the earlier ones, which are trusted until their last certificate has expired.
+//! Storage for a contract's current CA and its previous CAs. A previous CA stays trusted until the last certificate it
+//! issued has expired.
 
 use crypto::{Certificate, SigningKey, Zeroizing};
 use handler::{Result, to_js_text};
@@ -12,36 +13,37 @@ use crate::{
     terms,
 };
 
-/// Contract id to `{requestId, publicKey, privateKey, caCert, issuedUntil, earlier}`.
+/// Maps a contract ID to `{requestId, publicKey, privateKey, caCert, issuedUntil, earlier}`.
 const KEYS: &str = "ca.signing_keys";
 
-/// The recorded end of the last certificate is later than the true one by up to this number of days, so that few certificates
-/// have to change the record.
+/// Margin added to the recorded expiry of the last issued certificate, in days, so that most new certificates do not
+/// need to update the record.
 const MARGIN_DAYS: i64 = 30;
 
-/// Key and certificate of an authority.
+/// A contract CA's key and certificate.
 pub(super) struct Authority {
-    /// Id of the voted request that they were generated for.
+    /// ID of the voted key request for which the key and certificate were generated.
     pub(super) request: String,
     pub(super) public_pem: String,
     certificate_pem: String,
     private_pem: Zeroizing<String>,
-    /// No certificate of it is valid after this time, in seconds since 1970. Earlier releases have not recorded it.
+    /// Upper bound on the expiry of every certificate that this CA has issued, in seconds since the Unix epoch. Older
+    /// versions of cgs did not record it.
     issued_until: Option<i64>,
     earlier: Vec<EarlierAuthority>,
 }
 
-/// An authority that was replaced. Its private key is deleted.
+/// A CA that has been replaced and whose private key has been deleted.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct EarlierAuthority {
     ca_cert: String,
-    /// No certificate of it is valid after this time, in seconds since 1970.
+    /// Upper bound on the expiry of every certificate that this CA issued, in seconds since the Unix epoch.
     until: i64,
 }
 
 impl Authority {
-    /// Returns a new authority, which replaces another one.
+    /// Creates a CA. If it replaces another CA, `replaced` is retained in the list of previous CAs.
     pub(super) fn new(
         key: &SigningKey,
         certificate: &Certificate,
@@ -62,8 +64,8 @@ impl Authority {
         })
     }
 
-    /// Reads the authority of a contract, which it may have taken over from one that it replaced; `None` if there is none, or the members
-    /// have voted to replace it because its key is compromised.
+    /// Reads a contract's CA, which may be inherited from a contract that it replaced. Returns `None` if there is no
+    /// CA, or if the members have voted to replace it because its key is compromised.
     pub(super) fn read(tx: &mut Tx, contract: &str) -> Result<Option<Self>> {
         for contract in terms::lineage(tx, contract)? {
             let compromised = compromised_before(tx, &contract)?;
@@ -91,7 +93,6 @@ impl Authority {
         })
     }
 
-    /// Stores the authority of a contract.
     pub(super) fn write(&self, tx: &mut Tx, contract: &str) {
         let mut record = json!({
             "requestId": self.request,
@@ -107,7 +108,8 @@ impl Authority {
         tx.put(KEYS, contract.to_owned(), to_js_text(&record));
     }
 
-    /// Records that a certificate is valid until this time, in the record of the contract that the authority was generated for.
+    /// Records that an issued certificate is valid until `until`. This updates the record of the contract for which the
+    /// CA was originally generated.
     pub(super) fn note_issued(&mut self, tx: &mut Tx, contract: &str, until: i64) -> Result {
         if self.issued_until.is_none_or(|known| until <= known) {
             return Ok(());
@@ -122,7 +124,8 @@ impl Authority {
         Ok(())
     }
 
-    /// Returns the certificates by which verifiers recognise clean rooms, PEM: its own, then those of earlier authorities.
+    /// Returns the PEM bundle that verifiers use to authenticate clean rooms: this CA's certificate, followed by the
+    /// certificates of previous CAs.
     pub(super) fn bundle(&self, now: i64) -> String {
         let earlier = self.earlier.iter().filter(|earlier| earlier.until >= now);
         let mut bundle = self.certificate_pem.clone();
@@ -143,7 +146,8 @@ impl Authority {
         SigningKey::from_pem(&self.private_pem).map_err(|why| records::invalid_record(KEYS, why))
     }
 
-    /// Returns this authority and those before it, as far as certificates of them can be valid.
+    /// Converts this CA and its predecessors into a list of previous CAs, dropping any whose issued certificates have
+    /// all expired.
     fn into_earlier(self, now: i64) -> crypto::Result<Vec<EarlierAuthority>> {
         let end = Certificate::from_pem(&self.certificate_pem)?.not_after();
         let own = EarlierAuthority {
@@ -157,14 +161,14 @@ impl Authority {
     }
 }
 
-/// Returns the number of the voted request whose authority replaces compromised ones; 0 if there is none.
+/// Returns the number of the voted key request whose CA replaces compromised CAs, or 0 if there is none.
 fn compromised_before(tx: &mut Tx, contract: &str) -> Result<u64> {
     let settings = records::get(tx, SETTINGS, contract.as_bytes())?;
     let request = settings.as_ref().and_then(|record| record.text("compromisedBefore"));
     Ok(request.map_or(0, number))
 }
 
-/// Parses the id of a request, which counts from 1.
+/// Parses a key request ID. IDs start at 1.
 fn number(request: &str) -> u64 {
     request.parse().unwrap_or_default()
 }

@@ -26,7 +26,7 @@ fn status_at(now: u64, tx: &mut Tx) -> Value {
     body(&get_status(tx, &member("accepted"), &input).unwrap())
 }
 
-/// The certificates that the service shows, as they are written.
+/// Returns the PEM certificates in the CA bundle that the status endpoint reports.
 fn shown(now: u64, tx: &mut Tx) -> Vec<String> {
     let status = status_at(now, tx);
     let bundle = crypto::certificates_from_pem(status["caCert"].as_str().unwrap()).unwrap();

@@ -65,12 +65,12 @@ pub struct WholeDraftVersion {
     pub approvers: Option<Value>,
 }
 
-/// A kind of drafts with a history.
+/// A kind of draft whose version history can be read.
 trait Drafts {
     const KIND: DraftKind;
-    /// Path parameter with the id.
+    /// Name of the path parameter that holds the draft's ID.
     const ID: &'static str;
-    /// Path segment after the contract; empty for contracts.
+    /// The path segment that follows the contract ID. Empty for contract drafts.
     const COLLECTION: &'static str;
 }
 
@@ -120,10 +120,10 @@ fn location<D: Drafts>(input: &Input) -> (String, Vec<u8>) {
     (D::KIND.drafts.to_owned(), input.param(D::ID).into())
 }
 
-/// Returns a page of versions with their times and authors, without their texts.
+/// Returns a page of draft versions with their times and authors, but without their contents.
 ///
 /// # Errors
-/// As [`authorise`]; 400 `InvalidQueryParameterValue` that names the parameter; an error of the ledger.
+/// Any error from [`authorise`]; 400 `InvalidQueryParameterValue`, identifying the parameter; a ledger error.
 fn respond_list<D: Drafts>(
     tx: &mut Tx,
     caller: &Caller,
@@ -143,10 +143,10 @@ fn respond_list<D: Drafts>(
     respond_page(input, writes, entry, &path, "")
 }
 
-/// Returns the text of one version.
+/// Returns the contents of one draft version.
 ///
 /// # Errors
-/// As [`authorise`]; 404 `VersionNotFound`; an error of the ledger.
+/// Any error from [`authorise`]; 404 `VersionNotFound`; a ledger error.
 fn respond_one<D: Drafts>(
     tx: &mut Tx,
     caller: &Caller,
@@ -160,7 +160,7 @@ fn respond_one<D: Drafts>(
     let found = wanted
         .map(|wanted| writes.page(wanted.seqno, wanted.seqno, 1))
         .transpose()?;
-    // A removal has no value.
+    // A write with an empty value is a removal, not a version.
     let found = found
         .and_then(|page| page.writes.into_iter().next())
         .filter(|write| !write.value.is_empty());
@@ -178,7 +178,7 @@ fn respond_one<D: Drafts>(
     Ok(Output::json(&whole.into()))
 }
 
-/// Returns version, time and author of a draft.
+/// Returns a draft's version, time and author.
 fn summary(write: &Write) -> Map<String, Value> {
     let mut summary = Map::new();
     summary.insert("version".into(), format!("{}.{}", write.view, write.seqno).into());

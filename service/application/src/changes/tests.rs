@@ -43,7 +43,7 @@ fn changes_are_listed_newest_first_with_time_and_author() {
     assert_eq!(found, [change("c", 4), change("b", 3), change("a", 2)]);
 }
 
-/// Reads all pages of the secrets of the contract `c`, and returns the length of each and the ids.
+/// Reads every page of changes to the secrets of contract `c`, and returns the page lengths and the secret IDs.
 fn read_secrets(tx: &mut Tx) -> (Vec<usize>, Vec<String>) {
     let mut lengths = Vec::new();
     let mut ids = Vec::new();
@@ -71,7 +71,7 @@ fn a_page_ends_between_two_transactions() {
         tx = crate::testing::commit(tx);
         expected.splice(..0, ids);
     }
-    // 600 and 400, then 700 and 600, then the rest.
+    // The pages hold transactions with 600 + 400 changes, then 700 + 600, then the remaining 3.
     assert_eq!(read_secrets(&mut tx), (vec![1000, 1300, 3], expected));
 }
 
@@ -100,7 +100,7 @@ fn policies_are_listed_by_contract() {
     );
 }
 
-/// A list without times is better than none.
+/// While the ledger is being indexed, the list is returned without times instead of failing.
 #[test]
 fn records_that_are_not_indexed_have_neither_time_nor_author() {
     struct Indexing;

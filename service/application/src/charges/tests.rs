@@ -19,7 +19,7 @@ use crate::{
 
 const OTHER: &str = "other";
 
-/// Returns a service whose contract `c` has these budgets, and the parties `active` and `other`.
+/// Sets up contract `c` with the given budgets and the parties `active` and `other`.
 fn with_budgets(budgets: &Value) -> Tx {
     let mut tx = with_policy();
     tx.put("public:ccf.gov.members.info", OTHER, r#"{"status":"Active"}"#);
@@ -36,7 +36,7 @@ fn set_budgets(tx: &mut Tx, budgets: &Value) {
     );
 }
 
-/// Accepts an analysis that charges 500 of `privacy`, with the votes of these approvers.
+/// Stores an accepted analysis that charges 500 to the `privacy` budget, with the given approvers and accepting votes.
 fn approve(tx: &mut Tx, id: &str, approvers: &[&str], votes: &[&str]) {
     let analysis = json!({
         "language": "sql", "text": "select 1", "smallestGroup": 10, "amounts": {"privacy": 500},
@@ -54,7 +54,8 @@ fn approve(tx: &mut Tx, id: &str, approvers: &[&str], votes: &[&str]) {
 
 type Answer = Result<Value>;
 
-/// Sends signed data of a clean room of `c`, and commits what follows. Each record is checked as an auditor does.
+/// Sends a signed charge or analysis run from a clean room of contract `c`, and commits the transaction. Any resulting
+/// record is also audited.
 fn send(tx: &mut Tx, now: u64, analysis: Option<&str>, data: &Value, request: Option<&str>) -> Answer {
     send_to(tx, "c", now, analysis, data, request)
 }
@@ -96,7 +97,8 @@ fn send_to(
     Ok(answer)
 }
 
-/// Compares the last record of `c`, changed, with the state before its transaction.
+/// Applies `change` to the last charge record of contract `c`, then audits the record against the state before its
+/// transaction.
 fn audit(tx: &Tx, change: impl Fn(&mut Value)) -> Option<String> {
     audit_of(tx, "c", change)
 }
@@ -141,7 +143,7 @@ fn a_budget_is_charged_until_nothing_is_left() {
             .contains("'privacy' in contract 'c' has 1.500 left out of 8.000, but this request needs 1.501"),
         "{why}"
     );
-    // All amounts of a request are charged, or none.
+    // A request is atomic: either all of its amounts are charged or none are.
     let partly = json!({"amounts": {"privacy": 1, "time": 5}});
     assert_eq!(
         refused(send(&mut tx, NOW, None, &partly, None)),
@@ -179,7 +181,7 @@ fn a_budget_does_not_come_back_with_a_new_contract() {
     assert_eq!(left(&mut tx), [600, 7000]);
 }
 
-/// The list of charges explains why so little is left.
+/// The list must include charges under replaced contracts, because they reduce the remaining budget.
 #[test]
 fn charges_of_replaced_contracts_are_listed() {
     let mut ledger = Recorded::default();
@@ -227,7 +229,7 @@ fn owners_are_warned_while_somebody_spends() {
     let warned = |tx: &Tx, member: &str| warned_at(tx, member, NOW);
     charge(&mut tx, 799).unwrap();
     assert_eq!(warned(&tx, OTHER), 0);
-    // A program can take all that is left at once.
+    // A workload can spend the entire remaining budget in one charge.
     charge(&mut tx, 201).unwrap();
     assert_eq!((warned(&tx, OTHER), warned(&tx, "active")), (1, 0));
     assert_eq!(warned_at(&tx, OTHER, NOW + 30 * 86_400_000), 0);
@@ -253,7 +255,7 @@ fn bad_charges_change_nothing() {
     ] {
         assert_eq!(refused(send(&mut tx, NOW, None, &data, None)), (status, code), "{data}");
     }
-    // Others may have seen the evidence, so only a signature charges.
+    // Others may have seen the evidence, so a charge also requires a signature.
     let unsigned = container().request().to_string();
     let asked = input("contractId", "c", "", unsigned.as_bytes());
     let outcome = run_attested_at(NOW, &mut tx, |tx, context| {
@@ -275,7 +277,7 @@ fn a_charge_whose_answer_was_lost_counts_once() {
         (&again["left"], &again["transactionId"]),
         (&first["left"], &json!(counted))
     );
-    // So a program that was started again does not answer twice for one charge.
+    // The `repeated` flag stops a restarted workload from producing two results for one charge.
     assert_eq!((first.get("repeated"), &again["repeated"]), (None, &json!(true)));
     for (now, data, request) in [
         (NOW, data.clone(), Some(&two)),
@@ -318,7 +320,7 @@ fn a_charge_counts_once_although_the_sidecar_has_a_new_key_since() {
     assert_eq!(charge("second")["repeated"], true);
 }
 
-/// Each run of a program for differential privacy charges a tiny delta beside its epsilon.
+/// Each run of a differentially private workload charges a tiny delta in addition to its epsilon.
 #[test]
 fn a_budget_counts_millionths() {
     let mut tx = with_budgets(&json!([{"name": "delta", "most": 1, "exactMost": "0.000010", "warnAt": 80}]));
@@ -392,18 +394,18 @@ fn a_purpose_is_not_recorded_where_results_need_approval() {
         send(&mut tx, NOW, None, &data, Some(&id)).unwrap()
     };
     charge("the mean is 7");
-    // The digest of the request is the same, so nobody can try purposes until one has it.
+    // The request digest ignores the purpose, so the purpose cannot be recovered from the digest by guessing.
     assert_eq!(charge("the mean is 8")["repeated"], true);
     let record = tx.get(CHARGES, b"c").unwrap();
     assert!(!String::from_utf8_lossy(&record).contains("mean"), "{record:?}");
 }
 
-/// Returns the id of the contract after so many renewals.
+/// Returns the contract's ID after the given number of renewals.
 fn renewed(renewals: usize) -> String {
     format!("c{}", "+".repeat(renewals))
 }
 
-/// Writes the terms of the contract after so many renewals.
+/// Stores the contract's terms after the given number of renewals, with a privacy budget of `most`.
 fn agree(tx: &mut Tx, renewals: usize, most: u64) {
     let mut terms = json!({"parties": ["active", OTHER], "budgets": [{"name": "privacy", "most": most}]});
     if renewals > 0 {
@@ -413,7 +415,7 @@ fn agree(tx: &mut Tx, renewals: usize, most: u64) {
     tx.put(CONTRACT_TERMS, renewed(renewals), record.to_string());
 }
 
-/// Accepts the contract after so many renewals, with the policy of the first one.
+/// Accepts a renewal of the contract, copying the original contract's policy. `renewals` is the number of the renewal.
 fn renew(tx: &mut Tx, renewals: usize, most: u64) {
     agree(tx, renewals, most);
     let contract = renewed(renewals);

@@ -23,7 +23,8 @@ pub struct VotedDeployment {
     data: Option<Stored>,
 }
 
-/// `POST /app/contracts/{contractId}/deploymentspec`: the voted specification, and the Open proposals that would replace it.
+/// `POST /app/contracts/{contractId}/deploymentspec`: returns the voted deployment specification and the Open proposals
+/// that would replace it.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -31,11 +32,11 @@ pub fn get_spec(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output<VotedDe
     voted_data(tx, input.param("contractId"), DEPLOYMENT_SPECS, "set_deployment_spec")
 }
 
-/// `POST /app/contracts/{contractId}/deploymentinfo`: the voted information, and the Open proposals that would
-/// replace it.
+/// `POST /app/contracts/{contractId}/deploymentinfo`: returns the voted deployment information and the Open proposals
+/// that would replace it.
 ///
 /// # Errors
-/// As [`get_spec`].
+/// The same as [`get_spec`].
 pub fn get_info(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output<VotedDeployment>> {
     voted_data(tx, input.param("contractId"), DEPLOYMENT_INFO, "set_deployment_info")
 }
@@ -43,7 +44,7 @@ pub fn get_info(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output<VotedDe
 fn voted_data(tx: &mut Tx, contract: &str, table: &str, action: &str) -> Result<Output<VotedDeployment>> {
     let proposal_ids = proposals_for(tx, action, contract)?;
     let data = match records::get(tx, table, contract.as_bytes())? {
-        // The reference leaves out `data` if the record has none, since JSON.stringify omits undefined fields.
+        // Azure CGS leaves out `data` if the record has none, because `JSON.stringify` omits undefined fields.
         Some(record) => record.get("data").map(Stored::from),
         None => Some(Stored::from(&json!({}))),
     };

@@ -36,11 +36,11 @@ pub struct ContractPolicy {
     next: Option<AnnouncedPolicy>,
 }
 
-/// `POST /app/contracts/{contractId}/cleanroompolicy`: the policy in force, the one that will replace it, and the Open proposals
-/// that would change it.
+/// `POST /app/contracts/{contractId}/cleanroompolicy`: returns the policy in force, its scheduled replacement, and the
+/// Open proposals that would change it.
 ///
 /// # Errors
-/// As [`authorise`].
+/// Any error from [`authorise`].
 pub fn get_policy(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<ContractPolicy>> {
     authorise(tx, caller)?;
     let contract = input.param("contractId");
@@ -53,8 +53,9 @@ pub fn get_policy(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<
     })
 }
 
-/// Refuses a proposal to keep a policy that was replaced already (`keep_clean_room_policy`). The rules judge that by the date of the
-/// request, which its signer chooses. `clock` is that of the node, in milliseconds since 1970.
+/// Rejects a `keep_clean_room_policy` proposal if the policy has already been replaced. The constitution makes this
+/// check against the request's date, which the signer chooses, so it is repeated here. `clock` is the node's clock, in
+/// milliseconds since the Unix epoch.
 ///
 /// # Errors
 /// 400 `ProposalFailedToValidate`
@@ -91,13 +92,13 @@ pub struct ExplainedEvidence {
     policy: Option<Stored>,
 }
 
-/// `POST /app/contracts/{contractId}/cleanroompolicy/explain`, for members and users: verifies the evidence in the body and
-/// compares it, claim by claim, with the policy of the contract and those of its delegates. For invalid evidence, and for software
-/// that a party has stopped, the response names the check that failed.
+/// `POST /app/contracts/{contractId}/cleanroompolicy/explain`: verifies the evidence in the body and compares it, claim
+/// by claim, with the contract's policy and its delegate policies. If the evidence is invalid or a party has blocked
+/// the software, the response identifies the check that failed. Available to members and users.
 ///
 /// # Errors
-/// As [`authorise`]; 400 `AttestationMissing`, `UnsupportedPlatform` or `VerifySnpAttestationFailed` for a body without
-/// evidence that can be parsed.
+/// Any error from [`authorise`]; 400 `AttestationMissing`, `UnsupportedPlatform` or `VerifySnpAttestationFailed` if the
+/// body has no parseable evidence.
 pub fn explain_policy(
     tx: &mut Tx,
     caller: &Caller,

@@ -92,7 +92,8 @@ fn a_delegation_ends_when_the_delegator_loses_access() {
         })
     };
     assert!(ask(&mut tx).is_ok());
-    // A policy that allows more keeps the delegation, and one that requires an unknown claim of the delegator ends it.
+    // Widening the policy keeps the delegation, but requiring a claim that was not recorded for the delegator makes it
+    // lapse.
     let allowed = tx.get(POLICY, HOST_DATA.as_bytes()).unwrap();
     let more = String::from_utf8(allowed.to_vec()).unwrap().replace('[', r#"["aa","#);
     tx.put(POLICY, HOST_DATA, more.clone());
@@ -101,14 +102,14 @@ fn a_delegation_ends_when_the_delegator_loses_access() {
     assert_eq!(refused(ask(&mut tx)), (400, "VerifySnpAttestationFailed"));
     tx.remove(POLICY, "x-ms-ver");
     assert!(ask(&mut tx).is_ok());
-    // The members remove the image of the delegator from the policy.
+    // The members remove the delegator's image from the policy.
     tx.put(POLICY, HOST_DATA, r#"["aa"]"#);
     assert_eq!(refused(ask(&mut tx)), (400, "VerifySnpAttestationFailed"));
     assert_eq!(
         (get(&mut tx, "secrets", "x_s"), list(&mut tx)),
         (json!({}), r#"{"value":[]}"#.to_owned())
     );
-    // A new delegator does not restore the earlier claims.
+    // A new delegator does not restore the claims of the lapsed delegation.
     tx.put(POLICY, "pcr4", registers);
     put_by(&other, &mut tx, "secrets", "x_s", &adds("bb")).unwrap();
     assert_eq!(get(&mut tx, "secrets", "x_s"), json!({HOST_DATA: ["bb"]}));
@@ -137,7 +138,7 @@ fn a_delegated_policy_depends_on_every_delegator() {
     );
 }
 
-/// The policy names one register, and the digest of the software is made of three.
+/// The policy lists only one TPM register, whereas the software digest is computed from three.
 #[test]
 fn what_withdrawn_software_has_delegated_ends() {
     let mut tx = with_policy();
@@ -155,7 +156,7 @@ fn what_withdrawn_software_has_delegated_ends() {
     withdraw(&mut tx, &digest);
     assert_eq!(get(&mut tx, "secrets", "s"), json!({}));
 
-    // Earlier versions have recorded the claims in the policy only, which leave open what has run.
+    // Older versions of cgs recorded only the claims listed in the policy, which do not identify the software that ran.
     let claims = json!({"pcr4": room.register(4)});
     let row =
         json!({"delegateType": "secrets", "delegateId": "s", "claims": {HOST_DATA: ["bb"]}, "vouchers": [claims]});
@@ -257,7 +258,7 @@ fn a_delegate_gets_only_what_was_delegated() {
     assert_eq!(record["policy"], "secrets/x_s");
     assert_eq!(other.unwrap_response(outcome), "v");
     assert_eq!(refused(ask(&mut tx, "x_t")), (400, "VerifySnpAttestationFailed"));
-    // A clean room that meets only the policy of a delegate cannot delegate.
+    // A clean room that meets only a delegate's policy cannot delegate further.
     let data = json!({"type": "add", "claims": {"x-ms-ver": "3"}}).to_string();
     let input = request("secrets", "x_s", &other.signed_request(&data).to_string());
     let answer = run_attested(&mut tx, |tx, context| {

@@ -1,4 +1,4 @@
-//! Removal of drafts. What was accepted stays for good, so its id is never free again.
+//! Deletion of drafts. Accepted contracts and documents can never be deleted, so their IDs are never reused.
 
 use std::collections::BTreeSet;
 
@@ -15,18 +15,20 @@ use crate::{
     user_proposals::open_proposal_for,
 };
 
-/// Longest list of items in an error.
+/// Maximum number of items to list in an error message.
 const MAX_NAMED: usize = 5;
 
-/// `POST /app/contracts/{contractId}/delete?version=&documents=`: removes a draft. The parties may do so, or each member if it has none,
-/// as they may change it. Fails unless the draft is still at `version`, if that is given.
+/// `POST /app/contracts/{contractId}/delete?version=&documents=`: deletes a contract draft. As with editing, any party
+/// can do this, or any member if the draft lists no parties. If `version` is given, the draft must still be at that
+/// version.
 ///
-/// A draft that has secrets or documents stays: they would belong to the next contract of the same id, with other terms. The drafts of
-/// member documents whose ids begin with `documents` go with it.
+/// A draft that has secrets or documents cannot be deleted, because they would pass to the next contract with the same
+/// ID, which could have different terms. Member document drafts whose IDs start with the prefix `documents` are deleted
+/// along with the contract.
 ///
 /// # Errors
-/// 403 `CallerNotAuthorized` or `NotParty`, 405 `ContractAlreadyAccepted`, 404 `ContractNotFound`, 412 `PreconditionFailed`, 409
-/// `ContractProposed` or `ContractInUse`.
+/// 403 `CallerNotAuthorized` or `NotParty`, 405 `ContractAlreadyAccepted`, 404 `ContractNotFound`, 412
+/// `PreconditionFailed`, 409 `ContractProposed` or `ContractInUse`.
 pub fn delete_contract(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output> {
     require_active_member(tx, caller)?;
     let id = input.param("contractId");
@@ -42,7 +44,8 @@ pub fn delete_contract(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Ou
     Ok(remove(tx, &CONTRACT, caller, id))
 }
 
-/// Returns the member documents that a request removes with their contract: drafts whose ids begin with `documents`.
+/// Returns the member document drafts to delete along with a contract: those whose IDs start with the `documents` query
+/// parameter.
 fn documents_with(tx: &mut Tx, contract: &str, input: &Input) -> Result<BTreeSet<String>> {
     let Some(beginning) = input.query.get("documents").filter(|beginning| !beginning.is_empty()) else {
         return Ok(BTreeSet::new());
@@ -61,7 +64,7 @@ fn documents_with(tx: &mut Tx, contract: &str, input: &Input) -> Result<BTreeSet
     Ok(documents)
 }
 
-/// `POST /app/contracts/{contractId}/memberdocuments/{documentId}/delete?version=`: removes the draft of a document.
+/// `POST /app/contracts/{contractId}/memberdocuments/{documentId}/delete?version=`: deletes a member document draft.
 ///
 /// # Errors
 /// 403 `CallerNotAuthorized`, 405 `DocumentAlreadyAccepted`, 404 `DocumentNotFound`, 412 `PreconditionFailed`, 409
@@ -74,11 +77,11 @@ pub fn delete_member_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Re
     Ok(remove(tx, &MEMBER_DOCUMENT, caller, id))
 }
 
-/// `POST /app/contracts/{contractId}/userdocuments/{documentId}/delete?version=`: removes the draft of a document.
+/// `POST /app/contracts/{contractId}/userdocuments/{documentId}/delete?version=`: deletes a user document draft.
 ///
 /// # Errors
-/// As [`authorise_write`]; 405 `UserDocumentAlreadyAccepted`, 404 `UserDocumentNotFound`, 412 `PreconditionFailed`, 409
-/// `UserDocumentAlreadyProposed`.
+/// Any error from [`authorise_write`]; 405 `UserDocumentAlreadyAccepted`, 404 `UserDocumentNotFound`, 412
+/// `PreconditionFailed`, 409 `UserDocumentAlreadyProposed`.
 pub fn delete_user_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output> {
     authorise_write(tx, caller)?;
     let id = input.param("documentId");
@@ -89,7 +92,7 @@ pub fn delete_user_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Resu
     Ok(remove(tx, &USER_DOCUMENT, caller, id))
 }
 
-/// Requires a draft that was not accepted, at the version in the query if there is one.
+/// Checks that the draft exists, has not been accepted, and matches the `version` query parameter if one is given.
 fn check_draft(tx: &mut Tx, kind: &DraftKind, id: &str, input: &Input) -> Result {
     kind.check_changeable(tx, id)?;
     let current = records::version(tx, kind.drafts, id).ok_or_else(|| kind.not_found())?;
@@ -112,7 +115,8 @@ fn is_proposed(code: &'static str, noun: &str, id: &str, proposal: &str) -> ApiE
     ApiError::new(409, code, message)
 }
 
-/// Refuses to remove a contract that secrets belong to, or documents which do not go with it.
+/// Rejects the deletion of a contract that still has secrets, or has documents other than the `documents` being deleted
+/// with it.
 fn check_unused(tx: &mut Tx, contract: &str, documents: &BTreeSet<String>) -> Result {
     let mut found: Vec<String> = secrets::ids(tx, contract)
         .into_iter()
@@ -130,7 +134,7 @@ fn check_unused(tx: &mut Tx, contract: &str, documents: &BTreeSet<String>) -> Re
             }
         }
     }
-    // An accepted document also has its draft.
+    // An accepted document also has a draft, so it can appear twice.
     found.sort();
     found.dedup();
     if found.is_empty() {

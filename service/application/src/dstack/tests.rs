@@ -17,7 +17,7 @@ fn info() -> Value {
     })
 }
 
-/// Returns a service whose contract `c` admits the application of [`info`], and a key management service.
+/// Sets up contract `c` with a policy that admits the application in [`info`] and a key management service.
 fn voted() -> Tx {
     let mut tx = with_policy();
     for (name, values) in [
@@ -96,7 +96,7 @@ fn a_refusal_has_a_reason() {
             false
         );
     }
-    // SEV-SNP has no such status.
+    // An empty TCB status is accepted for SEV-SNP.
     let mut other = info();
     other["teeVariant"] = "dstack-amd-sev-snp".into();
     other["tcbStatus"] = "".into();
@@ -129,7 +129,7 @@ fn a_refusal_names_the_missing_policy_or_the_claim_that_differs() {
     assert!(text.ends_with(&expected), "{text}");
 }
 
-/// A member could otherwise admit any program, under a contract of its own, to the keys of an application of others.
+/// Otherwise a member could use a contract of its own to give any program the keys of other members' applications.
 #[test]
 fn a_contract_of_some_members_counts_only_where_it_is_named() {
     let mut tx = voted();

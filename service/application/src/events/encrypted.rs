@@ -17,17 +17,17 @@ use crate::{
     records, terms,
 };
 
-/// Private table of the keys: contract id to a random key of 32 bytes.
+/// Private table that maps a contract ID to the random 32-byte key that encrypts the contract's events.
 const KEYS: &str = "event-keys";
 
-/// By how many bytes an event in a response is longer than in its table, without its id and scope.
+/// The number of bytes by which an event in a response exceeds its stored size, not counting its ID and scope.
 const EVENT_FIELDS: usize = 128;
 
-/// Key of the events of a contract.
+/// The key that encrypts a contract's events.
 pub(super) type SealingKey = Zeroizing<Vec<u8>>;
 
-/// Returns the key of the events of a contract, and draws it for the first one; `None` if its events are in the clear, since the terms
-/// do not demand approval of its results.
+/// Returns the key that encrypts a contract's events, generating it for the first event. Returns `None` if the terms do
+/// not require results to be reviewed, in which case events are stored in plaintext.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -43,12 +43,12 @@ pub(super) fn sealing_key(tx: &mut Tx, context: &AttestedContext, contract: &str
     Ok(Some(Zeroizing::new(key.to_vec())))
 }
 
-/// Encrypts the data of an event for its public record.
+/// Encrypts an event's data for storage in its public record.
 ///
 /// # Errors
 /// 500 if the key is invalid.
 pub(super) fn seal(context: &AttestedContext, contract: &str, key: &SealingKey, data: &Value) -> Result<Value> {
-    // Each request has its own random bytes, so no IV is used twice.
+    // Each request has its own random seed, so no IV is reused.
     let iv = context
         .random("IV of an event")
         .first_chunk()
@@ -60,16 +60,19 @@ pub(super) fn seal(context: &AttestedContext, contract: &str, key: &SealingKey, 
     Ok(STANDARD.encode(sealed).into())
 }
 
-/// Reads the events of an id for one caller.
+/// Reads the events with a given ID and scope on behalf of one caller.
 pub(super) struct EventReader<'a> {
     contract: &'a str,
     id: &'a str,
     scope: &'a str,
-    /// Decrypts the data; `None` if the caller is no party, or no event is encrypted.
+    /// The key for decrypting event data. `None` if the caller is not a party, or if the contract has no encrypted
+    /// events.
     key: Option<AesKey>,
 }
 
 impl<'a> EventReader<'a> {
+    /// Creates a reader that can decrypt event data only if the caller is a party.
+    ///
     /// # Errors
     /// 500 if a record is invalid.
     pub(super) fn new(tx: &mut Tx, caller: &Caller, input: &'a Input) -> Result<Self> {
@@ -90,7 +93,7 @@ impl<'a> EventReader<'a> {
     /// Responds with a page of events.
     ///
     /// # Errors
-    /// As [`Self::event`].
+    /// Any error from [`Self::event`].
     pub(super) fn respond(&self, page: HistoryPage<Write>) -> Result<Output, HistoryError> {
         let events: Result<Vec<Event<'_>>> = page.value.iter().map(|write| self.event(write)).collect();
         let length = |write: &Write| write.value.len() + EVENT_FIELDS + self.id.len() + self.scope.len();
@@ -102,10 +105,10 @@ impl<'a> EventReader<'a> {
         Ok(Output::of_length(&page, length)?.untyped())
     }
 
-    /// Returns an event for a response.
+    /// Converts a stored event to its response form.
     ///
     /// # Errors
-    /// 500 if the record is invalid, or cannot be decrypted.
+    /// 500 if the record is invalid or cannot be decrypted.
     pub(super) fn event<'w>(&self, write: &'w Write) -> Result<Event<'w>>
     where
         'a: 'w,
@@ -128,7 +131,7 @@ impl<'a> EventReader<'a> {
         })
     }
 
-    /// Decrypts the data of an event for a party; others get `{"sealed": true}`.
+    /// Decrypts an event's data if the caller is a party. Other callers receive `{"sealed": true}`.
     fn open(&self, sealed: &str) -> Result<Box<RawValue>> {
         let Some(key) = &self.key else {
             return Ok(Stored::<Value>::from(&json!({ SEALED: true })).into());
@@ -140,7 +143,7 @@ impl<'a> EventReader<'a> {
     }
 }
 
-/// Returns whether the caller is a member whom the terms in force name as a party.
+/// Returns whether the caller is a member that the terms in force list as a party.
 fn is_party(tx: &mut Tx, caller: &Caller, contract: &str) -> Result<bool> {
     let is_named = terms::of_contract(tx, contract)?.has_party(&caller.id) == Some(true);
     Ok(is_named && caller.principal().kind == PrincipalKind::Member)

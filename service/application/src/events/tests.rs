@@ -30,7 +30,8 @@ fn put(tx: &mut Tx, caller: &Caller, query: &str, body: &Value) -> Result<Output
         .map(|outcome| outcome.into_parts().0)
 }
 
-/// Sends an event with an id at a time, and commits it. Returns the transaction that has recorded an earlier attempt.
+/// Posts an event with the request ID `id` at time `now`, and commits it. Returns the ID of the transaction that
+/// recorded a previous attempt, if any.
 fn post(tx: &mut Tx, now: u64, query: &str, data: &str, id: &str) -> Value {
     let mut body = event(data, &now.to_string().into());
     body["requestId"] = id.into();
@@ -87,7 +88,7 @@ fn a_repeated_event_is_recorded_once() {
         tx = commit(tx);
         assert_eq!(post(&mut tx, NOW, "", "{\"n\":1}", &one), Value::Null);
         let first = tx.base().tx_id();
-        // Another event in between has the same place in the table.
+        // Before the retry, another event overwrites the same table key.
         assert_eq!(post(&mut tx, NOW, "", "{\"n\":2}", &two), Value::Null);
         let last = list(&mut tx, "");
         assert_eq!(post(&mut tx, NOW + 599_000, "", "{\"n\":1}", &one), first.to_string());
@@ -260,7 +261,7 @@ fn data_are_copied_from_the_ledger_unchanged() {
     }
 }
 
-/// A clean room could report a result as an event, and so bypass its reviewers.
+/// A clean room could otherwise bypass its reviewers by reporting a result as an event.
 #[test]
 fn with_reviewed_results_only_parties_see_the_data_of_events() {
     let mut tx = with_policy();

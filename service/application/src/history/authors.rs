@@ -1,4 +1,5 @@
-//! Who caused a transaction: the signer of its request, the author of its draft, or the approver of its step.
+//! Determines the author of a transaction: the signer of its request, the author of its draft, or the approver of its
+//! step.
 
 use kv::{UNIT_KEY, WriteSet};
 use ledger::tables::{COSE_HISTORY, MEMBERS_ACKS};
@@ -12,8 +13,8 @@ use crate::{
 };
 
 impl Transaction {
-    /// Returns the member or user who caused the transaction: the signer of its request, the author of its draft, or the
-    /// approver of its step. `None` if it names nobody, as requests of clean rooms.
+    /// Returns the member or user who caused the transaction: the signer of its request, the author of its draft, or
+    /// the approver of its step. Returns `None` if the transaction records no author, as with clean room requests.
     #[must_use]
     pub fn author(&self) -> Option<Principal> {
         let member = || self.acknowledged_by().map(Principal::member);
@@ -54,10 +55,10 @@ impl Transaction {
 }
 
 impl Write {
-    /// Returns the member or user who caused the transaction, as [`Transaction::author`].
+    /// Returns the member or user who made the write. See [`Transaction::author`].
     #[must_use]
     pub fn author(&self) -> Option<Principal> {
-        // The reader of the ledger has decoded the entry before.
+        // The ledger reader has already decoded this entry, so decoding should not fail here.
         let writes = ledger::entry::decode(&self.entry).ok()?.public;
         let transaction = Transaction {
             writes,

@@ -8,7 +8,7 @@ use ledger::{
 
 use super::*;
 
-/// Writes in memory, and the most that a page holds.
+/// A mock write history, holding the writes and the maximum number of writes per page.
 pub(crate) struct Writes(pub(crate) Vec<(u64, Bytes)>, pub(crate) usize);
 
 impl WriteHistory for Writes {
@@ -41,15 +41,15 @@ impl WriteHistory for Writes {
     }
 }
 
-/// Committed transactions in memory; a page holds at most two.
+/// A mock ledger of committed transactions, which returns at most two per page.
 #[derive(Default)]
 pub(crate) struct Recorded(pub(crate) Vec<Transaction>);
 
-/// Time of the first transaction in [`Recorded`]; each later one is a minute after it.
+/// Time of the first transaction in [`Recorded`]. Later transactions follow at one-minute intervals.
 pub(crate) const START: i64 = 1_796_000_000;
 
 impl Recorded {
-    /// Commits a transaction as [`crate::testing::commit`], and records it.
+    /// Commits a transaction with [`crate::testing::commit`] and appends it to the mock ledger.
     pub(crate) fn commit(&mut self, tx: Tx) -> Tx {
         let writes = tx.writes().clone();
         let tx = crate::testing::commit(tx);
@@ -103,7 +103,7 @@ impl LedgerHistory for Recorded {
     }
 }
 
-/// Returns the error of a refused request.
+/// Unwraps the API error from a request that is expected to be refused.
 pub(crate) fn refusal<T: std::fmt::Debug>(result: Result<T, HistoryError>) -> ApiError {
     match result.unwrap_err() {
         HistoryError::Refused(why) => why,

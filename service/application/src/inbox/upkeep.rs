@@ -1,4 +1,5 @@
-//! What keeps clean rooms, members or users out, or soon will, and takes a member to change.
+//! Inbox items for conditions that lock out clean rooms, members or users, now or soon, and that need a member's
+//! action.
 
 use handler::Result;
 use kv::{Tx, UNIT_KEY};
@@ -13,10 +14,11 @@ use crate::{
     unconfirmed_members,
 };
 
-/// Seconds by which the date of a request may be ahead of the node's clock.
+/// Maximum number of seconds by which a request's date may be ahead of the node's clock.
 const TOLERANCE: i64 = 300;
 
-/// Returns these items for a member with a vote. `clock` is that of the node, in milliseconds since 1970.
+/// Returns the maintenance items for a voting member's inbox. `clock` is the node's clock, in milliseconds since the
+/// Unix epoch.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -37,8 +39,8 @@ pub(super) fn of_member(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>>
     Ok(items)
 }
 
-/// Returns an item if the member's data is held back until it confirms: it has accepted a rollback, or a recovered service was opened
-/// without it.
+/// Returns an inbox item if the member's data is withheld pending its confirmation, either because it accepted a
+/// rollback or because a recovered service was opened without it.
 fn absence(tx: &mut Tx, me: &str) -> Option<Value> {
     if unconfirmed_members::accepted_rollback(tx)
         .iter()
@@ -52,7 +54,8 @@ fn absence(tx: &mut Tx, me: &str) -> Option<Value> {
     is_absent.then(|| json!({ "kind": "recovery", "id": me }))
 }
 
-/// Returns an item if the last request of the member is dated in the future: its contracts are judged by that date.
+/// Returns an inbox item if the member's last request is dated in the future. This matters because the member's
+/// contracts are evaluated at that date.
 fn wrong_date(tx: &mut Tx, me: &str, clock: u64) -> Option<Value> {
     let date = terms::last_date_of(tx, me)?;
     let is_ahead = clock > 0 && date.0 > terms::of_clock(clock).0.saturating_add(TOLERANCE);
@@ -68,8 +71,9 @@ fn failing_issuers(tx: &mut Tx) -> Result<Vec<Value>> {
     Ok(items)
 }
 
-/// Returns an item if the service has the rules of an earlier release, by which it takes the vote of every member to open it after the
-/// loss of all nodes. Others than shipped rules are up to those who have written them.
+/// Returns an inbox item if the service still uses the constitution shipped with an older version of cgs, which
+/// requires every member's vote to reopen the service after all nodes are lost. Custom constitutions are left to their
+/// authors.
 fn earlier_rules(tx: &mut Tx) -> Result<Option<Value>> {
     let rules = records::get(tx, CONSTITUTION, &UNIT_KEY)?;
     let is_earlier = rules

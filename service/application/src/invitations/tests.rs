@@ -4,7 +4,7 @@ use crate::testing::{input, member, refused, text, token, user, world};
 const OPEN: &str =
     r#"{"invitationId":"i","accountType":"microsoft","claims":{"preferred_username":["a@x.com"]},"status":"Open"}"#;
 
-/// A service with an invitation i for a@x.com.
+/// Sets up a service with an invitation `i` for `a@x.com`.
 fn invited() -> Tx {
     let mut tx = world();
     invite(&mut tx, "i", "a@x.com");

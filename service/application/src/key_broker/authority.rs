@@ -1,9 +1,9 @@
-//! The certificate authority that pods trust.
+//! The certificate authority (CA) that pods trust.
 //!
-//! The init data of a pod name the authority of its key broker, and the policies of contracts name the digest of the init data. The
-//! certificate of the service would be a bad choice: it ends each year, and a recovered service has another key. This authority
-//! lives longer, and its key is in a private table, which a recovery restores. The nodes send a certificate that it has issued for
-//! the present key of the service ([`PodAuthority::certify`]).
+//! A pod's init data contains the CA of its key broker, and contract policies pin the digest of the init data. The
+//! service certificate is unsuitable for this, because it expires every year and a recovered service has a different
+//! key. The pod CA has a longer lifetime, and its key is in a private table, which disaster recovery restores. Nodes
+//! present a certificate that this CA has issued for the current service key ([`PodAuthority::certify`]).
 
 use crypto::{
     Certificate, SigningKey, Zeroizing,
@@ -21,17 +21,18 @@ use crate::{
     records,
 };
 
-/// `{privateKey, caCert}`, both PEM (private).
+/// Private table that holds the pod CA as `{privateKey, caCert}`, both in PEM.
 pub const AUTHORITY: &str = "key_broker_authority";
 
 const NAME: &str = "Clean Room Pods CA";
 
 const DAY: i64 = 86_400;
 
-/// Validity in days: longer than contracts and their pods live, since another authority needs other init data.
+/// Validity period of the pod CA, in days. It must outlast contracts and their pods, because a new CA requires new init
+/// data.
 const DAYS: i64 = 20 * 365;
 
-/// Key and certificate of the authority.
+/// The key and certificate of the certificate authority that pods trust.
 pub struct PodAuthority {
     key: SigningKey,
     certificate: Certificate,
@@ -45,10 +46,10 @@ pub struct AuthorityOfPods {
     certificate: String,
 }
 
-/// `GET /app/pods/authority`: the certificate that the init data of pods name.
+/// `GET /app/pods/authority`: returns the CA certificate to include in a pod's init data.
 ///
 /// # Errors
-/// As [`authorise`]; 404 `PodAuthorityMissing`.
+/// Any error from [`authorise`]; 404 `PodAuthorityMissing`.
 pub fn get_authority(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<AuthorityOfPods>> {
     authorise(tx, caller)?;
     match PodAuthority::read(tx)? {
@@ -61,7 +62,7 @@ pub fn get_authority(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<A
     }
 }
 
-/// `POST /app/pods/authority`: creates the authority, unless there is one, and returns its certificate.
+/// `POST /app/pods/authority`: creates the pod CA if it does not exist yet, and returns its certificate.
 ///
 /// # Errors
 /// 403 `CallerNotAuthorized` (D17).
@@ -92,7 +93,7 @@ pub fn create_authority(
 }
 
 impl PodAuthority {
-    /// Reads the authority; `None` if no member has had it created.
+    /// Reads the pod CA, or returns `None` if no member has created it yet.
     ///
     /// # Errors
     /// 500 if the record is invalid.
@@ -109,16 +110,16 @@ impl PodAuthority {
         }))
     }
 
-    /// Returns its certificate.
     #[must_use]
     pub fn certificate(&self) -> &Certificate {
         &self.certificate
     }
 
-    /// Certifies the key of the service, for as long as `node` is valid, a certificate that this key has issued.
+    /// Issues a certificate for the service key. It has the same validity period as `node`, a node certificate issued
+    /// by that key.
     ///
     /// # Errors
-    /// [`crypto::CryptoError::Certificate`] if the subject of the service cannot be encoded again.
+    /// [`crypto::CryptoError::Certificate`] if the service certificate's subject cannot be re-encoded.
     pub fn certify(&self, service: &Certificate, node: &Certificate) -> crypto::Result<Certificate> {
         let period = Period {
             from: node.not_before(),

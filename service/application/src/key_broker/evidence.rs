@@ -1,4 +1,4 @@
-//! Evidence of pods: its forms by platform, and how it binds the session key.
+//! Pod evidence: its format on each platform, and how it binds the session key.
 
 use attestation::{Bound, Claims, EvidenceKind, ParsedEvidence, Rejection, any_from_guest_components, with_gpus};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -13,23 +13,24 @@ use crate::{
     records::{self, JsonFields},
 };
 
-/// Bytes that a processor's report binds.
+/// Size of the report data field in a CPU's attestation report, in bytes.
 const REPORT_DATA: usize = 64;
 
-/// Part of the names of claims that a token leaves out: 64 digests of each GPU are longer than a header may be.
+/// Claims whose names contain this string are left out of the session token, because 64 digests per GPU would exceed
+/// the HTTP header size limit.
 const OF_LENGTH: &str = "-gpu-measurement";
 
-/// A platform, as clients name it.
+/// A TEE platform, under the name that KBS clients use for it.
 #[derive(Debug)]
 pub(super) struct Tee {
     pub(super) name: &'static str,
-    /// Its number in nonces, which stays the same.
+    /// The stable code that identifies the platform in nonces.
     pub(super) code: u8,
-    /// The kind of its evidence in policies.
+    /// The kind of evidence that policies use for this platform.
     pub(super) kind: &'static str,
 }
 
-/// A platform that proves nothing.
+/// Name of the KBS sample platform, whose evidence has no TEE behind it and proves nothing.
 const UNPROTECTED: &str = "sample";
 
 static TEES: &[Tee] = &[
@@ -60,30 +61,32 @@ static TEES: &[Tee] = &[
     },
 ];
 
-/// The parts of a request that the evidence is about.
+/// The parts of a KBS attestation request: the evidence and the values that it must bind.
 pub(super) struct Attested<'a> {
     pub(super) nonce: &'a str,
-    /// The session key, a JSON Web Key.
+    /// The session key, as a JSON Web Key.
     pub(super) key: &'a Value,
     pub(super) evidence: &'a Value,
-    /// Evidence of further devices by their kind, serialized. All of it is bound, and that of GPUs judged.
+    /// Serialised evidence for additional devices, keyed by device kind. The main evidence binds all of it, and the GPU
+    /// evidence in it is also verified.
     pub(super) further: &'a str,
 }
 
 impl Attested<'_> {
-    /// Returns the digest that the evidence must bind: SHA-384 of the canonical JSON (RFC 8785) of nonce, key and further
-    /// evidence.
+    /// Returns the digest that the evidence must bind: the SHA-384 of the canonical JSON (RFC 8785) of the nonce, the
+    /// session key and the additional evidence.
     pub(super) fn digest(&self) -> Vec<u8> {
         canonical_digest(json!({ "additional-evidence": self.further, "nonce": self.nonce, "tee-pubkey": self.key }))
     }
 
-    /// Returns the nonce of further devices: the beginning of the same digest without their evidence.
+    /// Returns the nonce that additional devices must bind: the first 32 bytes of the digest of only the session nonce
+    /// and key.
     fn device_nonce(&self) -> [u8; 32] {
         let digest = canonical_digest(json!({ "nonce": self.nonce, "tee-pubkey": self.key }));
         digest.first_chunk().copied().unwrap_or_default()
     }
 
-    /// Returns the reports of GPUs among the further evidence, a list of NVIDIA's SDK.
+    /// Extracts the GPU reports from the additional evidence, as a list in the format of NVIDIA's SDK.
     fn gpus(&self) -> Result<Option<Value>, String> {
         if self.further.is_empty() {
             return Ok(None);
@@ -99,7 +102,7 @@ impl Attested<'_> {
             .ok_or_else(|| odd("is missing nvidia.device_evidence_list"))
     }
 
-    /// Parses the evidence of a protected pod, with its GPUs.
+    /// Parses the evidence of a pod that runs in a TEE, including the evidence of its GPUs.
     fn parse(&self, tee: &Tee, digest: &[u8]) -> Result<Box<dyn ParsedEvidence>> {
         let invalid = |why: Rejection| refused(format!("the evidence was rejected: {why}"));
         let machine = any_from_guest_components(self.evidence.clone(), Some(digest)).map_err(invalid)?;
@@ -121,10 +124,10 @@ fn canonical_digest(mut bound: Value) -> Vec<u8> {
 }
 
 impl Tee {
-    /// Returns a platform by its name.
+    /// Looks up a platform by name.
     ///
     /// # Errors
-    /// A reason that lists the supported ones.
+    /// A message that lists the supported platforms.
     pub(super) fn named(name: &str) -> Result<&'static Self, String> {
         let unknown = || {
             let names: Vec<&str> = TEES.iter().map(|tee| tee.name).collect();
@@ -133,7 +136,7 @@ impl Tee {
                 names.join(", ")
             )
         };
-        // Guest components of 2025 write `azsnpvtpm`.
+        // Ignore hyphens, because guest components from 2025 send names such as `azsnpvtpm`.
         let is_it = |tee: &&Self| tee.name == name || tee.name.replace('-', "") == name;
         TEES.iter().find(is_it).ok_or_else(unknown)
     }
@@ -146,10 +149,10 @@ impl Tee {
         self.name != UNPROTECTED
     }
 
-    /// Refuses pods that prove nothing, unless the service itself runs without protection.
+    /// Rejects pods without a TEE, unless the service itself runs without a TEE.
     ///
     /// # Errors
-    /// The reason.
+    /// A message that explains the rejection.
     pub(super) fn check_service(&self, tx: &mut Tx) -> Result<(), String> {
         if self.is_protected() || is_unprotected(tx) {
             return Ok(());
@@ -161,11 +164,11 @@ impl Tee {
         ))
     }
 
-    /// Verifies evidence, and that it binds the session key and the nonce. Returns the claims that policies can name, and the
-    /// identity of the evidence.
+    /// Verifies the evidence and checks that it binds the session key and the nonce. Returns the claims that policies
+    /// can match, and the digest that identifies the evidence.
     ///
     /// # Errors
-    /// 401 `AttestationError` with the check that failed.
+    /// 401 `AttestationError`, identifying the check that failed.
     pub(super) fn verify(
         &self,
         tx: &mut Tx,
@@ -190,7 +193,7 @@ impl Tee {
         if !is_bound(&proven.bound, digest) {
             return Err(unbound().into());
         }
-        // Above level 0, something else in the machine sees the memory of the pod.
+        // At a VMPL above 0, more privileged software in the VM can read the pod's memory.
         let level = proven.claims.number("x-ms-sevsnpvm-vmpl").unwrap_or_default();
         if level != 0 {
             return Err(refused(format!(
@@ -206,8 +209,8 @@ impl Tee {
     }
 }
 
-/// Returns whether evidence binds a digest: in the report of its processor, or in the quote of its virtual TPM, which was verified to be
-/// over this digest.
+/// Returns whether the evidence binds `digest`, either in the CPU's report data or in the virtual TPM's quote. A quote
+/// has already been verified against this digest.
 fn is_bound(bound: &Bound, mut digest: Vec<u8>) -> bool {
     match bound {
         Bound::ReportData(found) => {
@@ -218,7 +221,7 @@ fn is_bound(bound: &Bound, mut digest: Vec<u8>) -> bool {
     }
 }
 
-/// Returns whether all trusted nodes run without protected memory, so that the host can read all secrets anyway.
+/// Returns whether every trusted node runs without a TEE, in which case the host can read all secrets anyway.
 fn is_unprotected(tx: &mut Tx) -> bool {
     let nodes = tx.entries(NODES_INFO);
     let mut trusted = nodes
@@ -230,7 +233,7 @@ fn is_unprotected(tx: &mut Tx) -> bool {
         && trusted.all(|node| node.pointer("/quote_info/format").and_then(Value::as_str) == Some("Insecure_Virtual"))
 }
 
-/// 401 `AttestationError`: the handshake fails. The client tries it again, up to five times.
+/// Builds the 401 `AttestationError` for a failed handshake. The client retries up to five times.
 pub(super) fn refused(why: String) -> ApiError {
     ApiError::new(401, "AttestationError", format!("Attestation error: {why}."))
 }

@@ -1,13 +1,14 @@
-//! Resources of pods, `kbs:///CONTRACT/TYPE/TAG`: documents and secrets of the contract.
+//! Resolves pod resource URIs (`kbs:///CONTRACT/TYPE/TAG`) to a contract's documents and secrets.
 //!
 //! | URI | Resource |
 //! |---|---|
-//! | `kbs:///CONTRACT/TYPE/TAG` | the accepted document `CONTRACT.TYPE.TAG`, else the secret `TYPE.TAG` of a party |
-//! | `kbs:///CONTRACT/OWNER/NAME` | the secret `NAME` of the member or user whose certificate has this fingerprint |
+//! | `kbs:///CONTRACT/TYPE/TAG` | the accepted document `CONTRACT.TYPE.TAG`, or else a party's secret `TYPE.TAG` |
+//! | `kbs:///CONTRACT/OWNER/NAME` | the secret `NAME` of the member or user whose certificate fingerprint is `OWNER` |
 //!
-//! A document is what the members have voted, so no secret takes its place. Anybody can store secrets under any contract, so one
-//! without its owner is that of a party ([`Owners`]). If two parties have a secret of the same name, neither is released: the
-//! pod would get the signature policy or the key of the one who happens to be first.
+//! The members have voted on documents, so a secret never overrides one. Any member or user can store secrets under any
+//! contract, so a URI without an owner matches only the parties' secrets ([`Owners`]). If two parties have a secret
+//! with the same name, neither is released, because the pod would otherwise get the signature policy or key of
+//! whichever party happened to come first.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,46 +26,48 @@ use crate::{
     terms::{self, Owners},
 };
 
-/// Where a resource is.
+/// The result of resolving a resource URI.
 pub(super) enum Located {
-    /// An accepted document, by its id.
+    /// The ID of an accepted document.
     Document(String),
-    /// A secret, by its id.
+    /// The ID of a secret.
     Secret(String),
-    /// Secrets of several parties, by their ids.
+    /// Several parties have a matching secret. Holds the resource name and the secret IDs.
     Ambiguous(String, Vec<String>),
-    /// Neither a document nor a party has this name.
+    /// No accepted document and no party's secret has this name.
     Nowhere {
         name: String,
-        /// Members and users who have a secret of this name, and are no parties.
+        /// Members and users that have a secret with this name but are not parties.
         others: BTreeSet<String>,
     },
 }
 
-/// A secret of a party.
+/// A party's secret that matches the requested resource name.
 struct Candidate {
     id: String,
-    /// Whether it was stored under the present id of the party.
+    /// Whether the secret was stored under the party's current ID.
     is_present: bool,
     written: Option<TxId>,
 }
 
-/// A resource to release.
+/// A resource that has been read and is ready for release.
 pub(super) struct Found {
-    /// Kind in the release record.
+    /// The item kind for the key release record.
     pub(super) kind: &'static str,
     pub(super) id: String,
-    /// What distinguishes it from other versions.
+    /// A value that distinguishes this version of the resource from other versions.
     pub(super) content: String,
     pub(super) bytes: Zeroizing<Vec<u8>>,
 }
 
-/// Returns the name of the secret that holds a resource. `a.b/c` and `a/b.c` have the same one; they are in the same contract.
+/// Returns the name of the secret that holds a resource. `a.b/c` and `a/b.c` map to the same name, but only within one
+/// contract.
 pub(super) fn name(kind: &str, tag: &str) -> String {
     format!("{kind}.{tag}")
 }
 
-/// Returns the record of a secret with these bytes. Other clean rooms receive bytes that are not text in base64.
+/// Builds the secret record for a resource's bytes. Bytes that are not valid UTF-8 are stored as base64, and non-KBS
+/// clean rooms receive them in that form.
 ///
 /// # Errors
 /// 400 `ValueMissing` or `ValueTooLarge`.
@@ -93,7 +96,7 @@ pub(super) fn record(bytes: &[u8]) -> Result<Value> {
 }
 
 impl Located {
-    /// Looks for a resource by the parts of its name.
+    /// Resolves a resource from the components of its URI.
     ///
     /// # Errors
     /// 500 if a record is invalid.
@@ -104,7 +107,8 @@ impl Located {
         if voted.is_some_and(|record| record.text("contractId") == Some(contract)) {
             return Ok(Self::Document(document));
         }
-        // Issuers of tokens choose the ids of their users, which could be the usual type of a resource. Fingerprints are safe.
+        // Treat `kind` as an owner only if it is a certificate fingerprint. Token issuers choose their users' IDs, and
+        // could pick one that equals a common resource type.
         let of_owner = crypto::is_sha256(kind).then(|| format!("{kind}_{tag}"));
         let owners = Owners::read(tx, contract)?;
         let mut of_parties: BTreeMap<String, Candidate> = BTreeMap::new();
@@ -117,7 +121,8 @@ impl Located {
                     return Ok(Self::Secret(id));
                 }
                 let owner = id.strip_suffix(&name).and_then(|owner| owner.strip_suffix('_'));
-                // Any clean room can store a secret, and pods must not take their signature policy from one.
+                // Skip secrets stored by clean rooms. Any clean room can store one, so a pod must not take its
+                // signature policy from them.
                 let Some(owner) = owner.filter(|owner| !owner.contains('_') && *owner != secrets::CLEAN_ROOM) else {
                     continue;
                 };
@@ -139,7 +144,7 @@ impl Located {
         }
         let mut found: Vec<String> = of_parties.into_values().map(|found| found.id).collect();
         if found.len() > 1 {
-            // What the terms keep from clean rooms does not block the others.
+            // A secret that the terms withhold from clean rooms must not make the others ambiguous.
             found.retain(|id| !matches!(secrets::find(tx, contract, id), Err(why) if why.code == "NotParty"));
         }
         Ok(match found.len() {
@@ -149,7 +154,7 @@ impl Located {
         })
     }
 
-    /// Returns the delegate whose policy admits other clean rooms to a secret.
+    /// If the resource is a secret, returns the delegate whose policy can admit other clean rooms to it.
     pub(super) fn delegate(&self) -> Option<DelegateName<'_>> {
         match self {
             Self::Secret(id) => Some(DelegateName { kind: "secrets", id }),
@@ -160,7 +165,7 @@ impl Located {
     /// Reads the resource.
     ///
     /// # Errors
-    /// 404 `ResourceNotFound`; 409 `ResourceAmbiguous`; those of secrets.
+    /// 404 `ResourceNotFound`; 409 `ResourceAmbiguous`; any error from reading the secret.
     pub(super) fn read(&self, tx: &mut Tx, contract: &str) -> Result<Found> {
         match self {
             Self::Document(id) => document(tx, id),
@@ -192,14 +197,16 @@ impl Located {
 }
 
 impl Candidate {
-    /// Returns whether this is the secret of a party that has another one under another id, or under an earlier contract.
+    /// Returns whether this secret takes precedence over `known`, which the same party stored under another ID or under
+    /// a previous contract.
     fn replaces(&self, known: &Self) -> bool {
         let rank = |one: &Self| (one.is_present, one.written.map(|written| written.seqno));
         rank(self) > rank(known)
     }
 }
 
-/// Says how a pod gets a secret of somebody who is no party. Those who have one of the same name do not change the status.
+/// Returns a hint that explains how a pod can get a non-party's secret. Such secrets affect only the error message, not
+/// the response status.
 fn remedy(contract: &str, name: &str, others: &BTreeSet<String>) -> String {
     const MOST: usize = 3;
     let mut shown: Vec<&str> = others.iter().map(String::as_str).take(MOST).collect();

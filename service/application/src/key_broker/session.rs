@@ -1,5 +1,5 @@
-//! Sessions of pods, without a table of them: nonce and token are authenticated by a key of the service, and carry what the next
-//! request needs, so any node can be the primary then.
+//! Stateless pod sessions. The nonce and the token are authenticated with a service-held key and carry everything that
+//! the next request needs, so a session survives a change of primary.
 
 use attestation::{Claims, EvidenceKind};
 use base64::{
@@ -18,35 +18,36 @@ use crate::{
     records::JsonFields,
 };
 
-/// The key of nonces and tokens: 32 random bytes, made at the first request (private).
+/// Private table that holds the MAC key for nonces and tokens: 32 random bytes, generated on the first request.
 const KEYS: &str = "key_broker_keys";
 
-/// Validity of a nonce, and of a token from its issue on, in milliseconds.
+/// Lifetime of a nonce or token from the time it is issued, in milliseconds.
 const LIFE: u64 = 300_000;
 
-/// Longest token in bytes. HTTP clients and servers take headers of 8 KiB.
+/// Maximum size of a token, in bytes. HTTP clients and servers accept headers of up to 8 KiB.
 pub(super) const MAX_TOKEN_BYTES: usize = 8 << 10;
 
 const HEADER: &str = r#"{"typ":"JWT","alg":"HS256"}"#;
 
-/// Date in HTTP (RFC 9110 section 5.6.7).
+/// The HTTP date format (RFC 9110 section 5.6.7).
 const HTTP_DATE: &[BorrowedFormatItem<'_>] =
     format_description!("[weekday repr:short], [day] [month repr:short] [year] [hour]:[minute]:[second] GMT");
 
-/// Authenticates nonces, sessions and tokens.
+/// The MAC key that authenticates nonces, session IDs and tokens.
 pub(super) struct SessionKeys(Zeroizing<Vec<u8>>);
 
-/// A nonce, and what it says.
+/// A session nonce, with the platform and expiry time encoded in it.
 #[derive(Debug)]
 pub(super) struct Challenge {
-    /// The platform, in one byte; the end of the session in seven, in milliseconds since 1970; eight random bytes; and a MAC.
+    /// Layout: the platform code (1 byte), the session expiry in milliseconds since the Unix epoch (7 bytes), random
+    /// data (8 bytes) and a MAC (16 bytes).
     nonce: [u8; 32],
     pub(super) tee: &'static Tee,
     ends: u64,
 }
 
 impl SessionKeys {
-    /// Reads the key; `None` if there was no session yet.
+    /// Reads the MAC key, or returns `None` if no session has ever been started.
     pub(super) fn get(tx: &mut Tx) -> Option<Self> {
         tx.get(KEYS, &UNIT_KEY).map(|key| Self(Zeroizing::new(key.to_vec())))
     }
@@ -59,7 +60,7 @@ impl SessionKeys {
         })
     }
 
-    /// Creates the nonce of a new session.
+    /// Creates the nonce for a new session.
     pub(super) fn challenge(&self, tee: &'static Tee, context: &AttestedContext) -> Challenge {
         let ends = context.now() + LIFE;
         let [_, end @ ..] = ends.to_be_bytes();
@@ -71,10 +72,10 @@ impl SessionKeys {
         Challenge { nonce, tee, ends }
     }
 
-    /// Reads a nonce of this service that has not expired.
+    /// Decodes a nonce, checking that this service issued it and that it has not expired.
     ///
     /// # Errors
-    /// The reason.
+    /// A message that explains why the nonce was rejected.
     pub(super) fn open(&self, nonce: &str, now: u64) -> Result<Challenge, String> {
         let foreign = || "the nonce was not issued by this service".to_owned();
         let nonce: [u8; 32] = STANDARD
@@ -95,7 +96,7 @@ impl SessionKeys {
         Ok(Challenge { nonce, tee, ends })
     }
 
-    /// Appends a MAC of 16 bytes.
+    /// Appends a 16-byte MAC to the nonce's payload.
     fn authenticated(&self, said: [u8; 16]) -> [u8; 32] {
         let mac = self.mac("nonce", &said);
         let mut nonce = [0; 32];
@@ -104,15 +105,15 @@ impl SessionKeys {
         nonce
     }
 
-    /// Returns the id of the session that a nonce belongs to: 32 hexadecimal digits, which do not follow from the nonce.
+    /// Returns the session ID for a nonce: 32 hex digits that cannot be derived from the nonce without the MAC key.
     pub(super) fn session(&self, challenge: &Challenge) -> String {
         let mut id = hex::encode(self.mac("session", &challenge.nonce));
         id.truncate(32);
         id
     }
 
-    /// Issues the token that certifies a session key, as a JSON Web Token (RFC 7519). The reference finds the key under the same
-    /// name.
+    /// Issues a JSON Web Token (RFC 7519) that certifies a session key. The key is under the claim name that the
+    /// reference key broker uses.
     pub(super) fn token(
         &self,
         challenge: &Challenge,
@@ -140,10 +141,10 @@ impl SessionKeys {
         format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
     }
 
-    /// Verifies a token, and returns what it certifies.
+    /// Verifies a session token and returns the attestation result that it certifies.
     ///
     /// # Errors
-    /// The reason.
+    /// A message that explains why the token was rejected.
     pub(super) fn verify(&self, token: &str, now: u64) -> Result<SessionProof, &'static str> {
         const FOREIGN: &str = "it was not issued by this service";
         if token.len() > MAX_TOKEN_BYTES {
@@ -190,18 +191,18 @@ fn proof_of(token: &Value) -> Option<SessionProof> {
     })
 }
 
-/// Compares digests, so that the time tells nothing about the bytes.
+/// Compares two byte strings by their digests, so that timing reveals nothing about their contents.
 fn is_equal(one: &[u8], other: &[u8]) -> bool {
     sha256(one) == sha256(other)
 }
 
 impl Challenge {
-    /// Returns the nonce as clients receive it.
+    /// Returns the nonce in base64, as sent to clients.
     pub(super) fn nonce(&self) -> String {
         STANDARD.encode(self.nonce)
     }
 
-    /// Returns the end of the session as a date in HTTP.
+    /// Returns the session's expiry time as an HTTP date.
     pub(super) fn expiry(&self) -> String {
         let seconds = i64::try_from(self.ends / 1000).unwrap_or_default();
         let time = OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH);

@@ -22,14 +22,14 @@ use crate::{
 
 type Handler = fn(&mut Tx, &Caller, &Input, &mut AttestedContext) -> AttestedResult;
 
-/// A pod with a session key, at a node with its own caches.
+/// A mock pod with a session key, talking to a node that has its own caches.
 struct Pod {
     key: Value,
     caches: Arc<Caches>,
     cookie: String,
     token: String,
     now: u64,
-    /// What its node gets from Intel.
+    /// The collateral that the pod's node fetches from Intel.
     collateral: Option<Collateral>,
 }
 
@@ -40,14 +40,14 @@ fn recording(name: &str) -> Value {
     serde_json::from_slice(&std::fs::read(&file).expect(&file)).unwrap()
 }
 
-/// Returns a new session key, as a client sends it.
+/// Generates a session key in the JWK form that a client sends.
 fn session_key() -> Value {
     let mut key = SigningKey::generate(Curve::P256).unwrap().public().to_jwk();
     key.insert("alg".to_owned(), "ECDH-ES+A256KW".into());
     key.into()
 }
 
-/// Returns an unprotected service whose contract `c` admits unprotected pods.
+/// Sets up a service without a TEE whose contract `c` admits pods without a TEE.
 fn unprotected() -> Tx {
     let mut tx = with_policy();
     tx.put("public:ccf.gov.policies.cleanroom-c", "sample-svn", r#"["1"]"#);
@@ -117,7 +117,7 @@ impl Pod {
         }
     }
 
-    /// Begins a session, and returns the nonce.
+    /// Starts a session and returns its nonce.
     fn begin(&mut self, tx: &mut Tx, tee: &str) -> Result<String> {
         let request = json!({ "version": "0.4.0", "tee": tee, "extra-params": {} });
         let outcome = self.ask(tx, begin_session, &[], &request)?;
@@ -133,7 +133,7 @@ impl Pod {
         self.cookie = cookie.to_owned();
     }
 
-    /// Returns a request with unprotected evidence, as the guest components make it.
+    /// Builds an attestation request with sample (non-TEE) evidence, as the guest components do.
     fn request(&self, nonce: &str) -> Value {
         let bound = format!(
             r#"{{"additional-evidence":"","nonce":"{nonce}","tee-pubkey":{{"alg":"ECDH-ES+A256KW","crv":"P-256","kty":"EC","x":{},"y":{}}}}}"#,
@@ -292,7 +292,7 @@ fn genuine_evidence_of_another_session_is_refused_for_its_binding() {
     assert!(why.message.contains("did not sign"), "{why}");
 }
 
-/// Returns the canonical JSON of what devices of a pod bind.
+/// Returns the canonical JSON that a pod's additional devices bind.
 fn device_data(nonce: &str, key: &Value) -> String {
     let (x, y) = (&key["x"], &key["y"]);
     format!(r#"{{"nonce":"{nonce}","tee-pubkey":{{"alg":"ECDH-ES+A256KW","crv":"P-256","kty":"EC","x":{x},"y":{y}}}}}"#)
@@ -396,7 +396,7 @@ fn a_session_goes_on_at_another_node_by_its_token_alone() {
     pod.attest(&mut tx).unwrap();
     let token = std::mem::take(&mut pod.token);
     pod.get(&mut tx, "key", "1").unwrap();
-    // The next primary does not know the session, and the client begins anew.
+    // A new primary does not have the session cached, so a client with only the cookie must attest again.
     pod.caches = Arc::default();
     assert_eq!(refused(pod.get(&mut tx, "key", "1")), (401, "TokenNotFound"));
     pod.token.clone_from(&token);
@@ -492,7 +492,7 @@ fn nobody_can_take_the_place_of_a_voted_document_or_another_owner() {
     assert_eq!((why.status, why.code), (409, "ResourceAmbiguous"));
     assert!(why.message.contains(&format!("kbs:///c/{owner}/policy.test")), "{why}");
     assert_eq!(item(&mut tx, &owner, "policy.test").unwrap().1, "two");
-    // A user of an issuer that chooses the id "policy".
+    // A secret from a user whose token issuer assigned it the ID "policy".
     tx.put("secrets-c", "policy_test", r#"{"value":"three"}"#);
     assert_eq!(refused(item(&mut tx, "policy", "test")), (409, "ResourceAmbiguous"));
     let voted = json!({ "contractId": "c", "data": { "default": [{ "type": "reject" }] } });
@@ -511,7 +511,7 @@ fn nobody_can_take_the_place_of_a_voted_document_or_another_owner() {
     assert_eq!(record["kind"], "document");
 }
 
-/// Stores a secret of an owner under the contract `c`, in a transaction of its own.
+/// Stores and commits the secret `key.1` for `owner` under contract `c`.
 fn stored(mut tx: Tx, owner: &str, value: &str) -> Tx {
     tx.put(
         "secrets-c",
@@ -521,7 +521,7 @@ fn stored(mut tx: Tx, owner: &str, value: &str) -> Tx {
     commit(tx)
 }
 
-/// Returns the value of the resource `key/1`, or the code of the refusal.
+/// Returns the value of the resource `key/1`, or the error code.
 fn key_of_pods(tx: &mut Tx) -> String {
     let found = Located::find(tx, "c", "key", "1").and_then(|found| found.read(tx, "c"));
     match found {
@@ -559,7 +559,7 @@ fn only_parties_have_secrets_without_their_name() {
     );
     let tx = stored(tx, "active", "of a party");
     assert_eq!(key_of_pods(&mut tx.clone()), "of a party");
-    // Without named parties, all members with a vote are.
+    // If the terms list no parties, every voting member is a party.
     let mut tx = stored(set_terms(tx, &json!({ "terms": {} })), "operator", "of an operator");
     assert_eq!(key_of_pods(&mut tx), "ResourceAmbiguous");
     tx.remove("secrets-c", "birch_key.1");
@@ -580,7 +580,7 @@ fn a_successor_has_the_secrets_of_its_party_and_not_what_the_former_one_stores_l
     assert_eq!(key_of_pods(&mut tx.clone()), "ResourceNotFound");
     let tx = stored(tx, "new", "of the successor");
     assert_eq!(key_of_pods(&mut tx.clone()), "of the successor");
-    // The earlier value no longer competes once the terms were written again.
+    // After the terms are rewritten, the former party's secret does not compete with the successor's.
     assert_eq!(key_of_pods(&mut set_terms(tx, &succession)), "of the successor");
 }
 

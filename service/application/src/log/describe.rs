@@ -24,7 +24,7 @@ use crate::{
     user_proposals,
 };
 
-/// Describes a transaction: one entry for each event, the last one first.
+/// Converts a transaction to log entries, one for each thing that happened, latest first.
 pub(super) fn describe(
     transaction: &Transaction,
     tx: &Tx,
@@ -74,7 +74,7 @@ pub(super) fn describe(
     Ok(entries)
 }
 
-/// Describes the signed request that a transaction records.
+/// Builds the log entry for the signed request recorded in a transaction.
 fn signed_request(transaction: &Transaction) -> Option<LogEntry> {
     let (member, value) = transaction.writes.map(COSE_HISTORY)?.first_key_value()?;
     let message: String = serde_json::from_slice(value.as_ref()?).ok()?;
@@ -105,7 +105,7 @@ fn signed_request(transaction: &Transaction) -> Option<LogEntry> {
     Some(entry)
 }
 
-/// Describes the first acknowledgement of a member, which makes it active.
+/// Builds the log entry for a member's first acknowledgement, which makes the member Active.
 fn activation(transaction: &Transaction) -> Option<LogEntry> {
     let member = transaction.acknowledged_by()?;
     transaction.writes.get(MEMBERS_INFO, member.as_bytes())?;
@@ -117,7 +117,8 @@ fn activation(transaction: &Transaction) -> Option<LogEntry> {
     })
 }
 
-/// Describes the change of a member's keys: what is new, and whether the member's certificate or its spare key signed it.
+/// Builds the log entry for a change to a member's keys. The entry states which key is new, and whether the change was
+/// signed with the member's certificate or its spare key.
 fn key_change(transaction: &Transaction) -> Option<LogEntry> {
     let (member, record) = transaction.writes.map(MEMBER_KEYS)?.first_key_value()?;
     let signed_by = parsed(record.as_ref()?).text("signedBy").map(shortened);
@@ -133,7 +134,8 @@ fn key_change(transaction: &Transaction) -> Option<LogEntry> {
     })
 }
 
-/// Returns `accept` or `reject` for the ballots of CCF's tools, with any white space between the words; `script` otherwise.
+/// Classifies a ballot as `accept` or `reject` if it matches a standard ballot from CCF's tools, ignoring white space
+/// differences, and as `script` otherwise.
 fn ballot(payload: &Value) -> &'static str {
     let text = payload.text("ballot").unwrap_or_default();
     let is = |known: &str| known.split_whitespace().eq(text.split_whitespace());
@@ -146,7 +148,8 @@ fn ballot(payload: &Value) -> &'static str {
     }
 }
 
-/// Reasons are limited by the service, except in ledgers of others.
+/// Truncates a reason. This service already limits the length of reasons, but a ledger from another implementation may
+/// not.
 fn shortened_reason(reason: &str) -> String {
     reason.chars().take(2 * MAX_TEXT_CHARS).collect()
 }
@@ -248,7 +251,8 @@ fn describe_write(tx: &Tx, table: &str, key: &[u8], value: Option<&Bytes>) -> Op
     })
 }
 
-/// Describes the registration of a signed statement. That on a decision has the id of the proposal.
+/// Builds the log entry for the registration of a signed statement. For a statement about a decision, `id` is the
+/// proposal ID.
 fn statement(id: String, record: &Value) -> LogEntry {
     let text = |name: &str| record.text(name).map(shortened);
     let subject = text("subject").unwrap_or_default();
@@ -266,7 +270,7 @@ fn statement(id: String, record: &Value) -> LogEntry {
     }
 }
 
-/// Describes a write to a table that belongs to one contract.
+/// Builds the log entry for a write to a per-contract table.
 fn write_of_contract(table: &str, id: String, is_written: bool, record: &Value) -> Option<LogEntry> {
     let contract = Some(contract_of(table)?);
     if table.starts_with(DELEGATES) {
@@ -291,14 +295,15 @@ fn write_of_contract(table: &str, id: String, is_written: bool, record: &Value) 
     Some(LogEntry {
         kind: "event",
         contract,
-        // A key with a scope is binary.
+        // Scoped events have a binary key, so only unscoped events show their ID.
         subject: table.starts_with(EVENTS[0]).then_some(id),
         text: data,
         ..LogEntry::default()
     })
 }
 
-/// Describes what became of a question. Its asker is named where it asks.
+/// Builds the log entry for a change in a question's state. The asker is included only in the entry for asking the
+/// question.
 fn question(contract: Option<String>, id: String, record: &Value) -> LogEntry {
     let text = |name: &str| record.text(name).map(shortened);
     let state = text("state").unwrap_or_default().to_lowercase();
@@ -320,7 +325,8 @@ fn contract_of_document(tx: &Tx, document: &str) -> Option<String> {
     record.text("contractId").map(str::to_owned)
 }
 
-/// Describes a change of a proposal for a user document: proposed, withdrawn, or voted on and perhaps decided by that.
+/// Builds the log entry for a change to a user document proposal: its submission, its withdrawal, or a vote that may
+/// also have decided it.
 fn user_proposal(tx: &Tx, id: String, info: &Value) -> LogEntry {
     let proposal = tx
         .base()
@@ -354,7 +360,7 @@ fn user_proposal(tx: &Tx, id: String, info: &Value) -> LogEntry {
     }
 }
 
-/// Finds out whose consent has changed, by comparison with the previous record.
+/// Determines whose consent changed by comparing with the previous record, and adds that to the log entry.
 fn add_consent(
     entry: &mut LogEntry,
     table: &str,
@@ -397,7 +403,7 @@ fn add_consent(
     Ok(())
 }
 
-/// Returns the list `[[id, status, …], …]` in a record of consent.
+/// Parses the `[[id, status, …], …]` list in a consent record.
 fn switches(record: &[u8]) -> Vec<Value> {
     let record = parsed(record);
     let mut lists = record

@@ -15,7 +15,7 @@ fn read(tx: &mut Tx, query: &str, ledger: &Recorded) -> Result<Value, HistoryErr
     list_entries(tx, &member("accepted"), &input("", "", query, b""), ledger).map(|output| body(&output))
 }
 
-/// Reads all pages.
+/// Reads the entries from every page of the log.
 fn entries(tx: &mut Tx, query: &str, ledger: &Recorded) -> Vec<Value> {
     let mut query = query.to_owned();
     let mut found = Vec::new();
@@ -31,7 +31,7 @@ fn entries(tx: &mut Tx, query: &str, ledger: &Recorded) -> Vec<Value> {
     }
 }
 
-/// Records a signed request of the member `active`.
+/// Records a signed request from the member `active`.
 fn sign(tx: &mut Tx, kind: &str, reason: Option<&str>, payload: &str) {
     use base64::{Engine as _, engine::general_purpose::STANDARD};
     let key = SigningKey::generate(Curve::P256).unwrap();
@@ -48,7 +48,8 @@ fn sign(tx: &mut Tx, kind: &str, reason: Option<&str>, payload: &str) {
     tx.put(COSE_HISTORY, "active", json!(STANDARD.encode(message)).to_string());
 }
 
-/// A draft, its proposal, and its acceptance with a reason; a draft of another contract.
+/// Builds a ledger with a contract draft, its proposal and its acceptance with a reason, plus a draft of another
+/// contract.
 fn story() -> (Recorded, Tx) {
     let mut ledger = Recorded::default();
     let mut tx = world();
@@ -165,7 +166,7 @@ fn members_become_active_by_their_first_acknowledgement() {
     );
     tx.put("public:ccf.gov.members.info", "accepted", r#"{"status":"Active"}"#);
     let mut tx = ledger.commit(tx);
-    // A new digest to acknowledge, and a change of member data by a vote.
+    // Neither a new digest to acknowledge nor a voted change of member data is an activation.
     tx.put("public:ccf.gov.members.acks", "accepted", r#"{"state_digest":"cd"}"#);
     tx.put(
         "public:ccf.gov.members.info",

@@ -1,5 +1,5 @@
-//! Rotation of the key that signs tokens. A new key is published for the voted waiting time before it signs, so that relying
-//! parties which cache the key set know it by then.
+//! Rotation of the ID token signing key. A new key is published for a voted waiting period before it is used, so that
+//! relying parties that cache the key set have time to fetch it.
 
 use bytes::Bytes;
 use handler::{Caller, Input, Output, Result, to_js_text};
@@ -13,27 +13,32 @@ use crate::{
     service_key::{GeneratedKey, KeyPair},
 };
 
-/// Key of the next key pair in the table of key pairs: a record like the current one, with `publishedAt` in seconds since 1970.
+/// The table key under which the next key pair is stored. Its record has the same form as the current key pair's, plus
+/// `publishedAt` in seconds since the Unix epoch.
 const NEXT: &[u8] = b"nextSigningKey";
 
-/// Key id to the latest expiry of a token that the key signed, in seconds since 1970, rounded up to an hour to save writes.
+/// Maps a key ID to the latest expiry of any token signed with that key, in seconds since the Unix epoch. The time is
+/// rounded up to a full hour to reduce writes.
 const EXPIRIES: &str = "public:cgs.oidc_expiries";
 
-/// Key id to `{publicKey, until}`. The private keys are not kept, except encrypted in earlier entries of the ledger.
+/// Maps a retired key's ID to `{publicKey, until}`. Retired private keys are not stored, although they remain in
+/// encrypted form in older ledger entries.
 const RETIRED: &str = "public:cgs.oidc_retired_keys";
 
 const HOUR: u64 = 3600;
 
-/// A key pair that is published and does not sign yet.
+/// A key pair that is published but not yet used for signing.
 pub(super) struct NextKey {
     pub(super) pair: KeyPair,
-    /// Time from which it signs, in seconds since 1970.
+    /// The time at which the key starts signing, in seconds since the Unix epoch.
     signs_from: u64,
 }
 
-/// `POST /app/oidc/generateSigningKey`: generates the voted key, once. The first key signs at once, a later one after the voted
-/// waiting time; until then the response has `signsFrom`. The replaced key stays published until the last token that it signed
-/// has expired (D23). A compromised one is replaced at once, and not published any more (D53).
+/// `POST /app/oidc/generateSigningKey`: generates the signing key that the members voted for, once per vote.
+///
+/// The first key is used immediately. A later key is used after the voted waiting period, and until then the response
+/// includes `signsFrom`. The replaced key stays published until the last token that it signed has expired (D23). A
+/// compromised key is replaced immediately and is no longer published (D53).
 ///
 /// # Errors
 /// 403 `CallerNotAuthorized` (D17), 405 `OidcIssuerNotEnabled`.
@@ -55,7 +60,7 @@ pub fn generate_key(
     let waiting = waiting_time(tx)?;
     if waiting == 0 || current.is_none() {
         replace(tx, context, current.as_ref(), &pair)?;
-        // Without a current key, one that still waits is compromised; otherwise this has replaced it.
+        // Discard any waiting key. It is either compromised (if there was no current key) or superseded by the new key.
         if tx.has(KEY.table, NEXT) {
             tx.remove(KEY.table, NEXT);
         }
@@ -66,14 +71,14 @@ pub fn generate_key(
     if let Some(record) = record.as_object_mut() {
         record.insert("publishedAt".into(), now.into());
     }
-    // This may overwrite another next key, which has signed nothing.
+    // This may overwrite another waiting key, which is safe because that key has not signed anything.
     tx.put(KEY.table, NEXT, to_js_text(&record));
     let signs_from = now.saturating_add(waiting);
     let next = NextKey { pair, signs_from };
     Ok(Output::of(&next.summary())?.into())
 }
 
-/// Returns the key pair that signs now.
+/// Returns the key pair that currently signs tokens.
 ///
 /// # Errors
 /// 405 `SigningKeyNotAvailable`
@@ -84,7 +89,7 @@ pub(super) fn signing_key(tx: &mut Tx, context: &AttestedContext) -> Result<KeyP
     }
 }
 
-/// Returns the next key pair, if there is one.
+/// Returns the key pair that is waiting to replace the current key pair, if any.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -94,7 +99,7 @@ pub(super) fn next_key(tx: &mut Tx) -> Result<Option<NextKey>> {
     };
     let published = record.number("publishedAt");
     let published = published.ok_or_else(|| records::invalid_record(KEY.table, "publishedAt is missing"))?;
-    // The waiting time is not stored with the key, so that members can shorten it to replace a key early.
+    // The waiting period is not stored with the key, so that members can shorten it to switch keys early.
     let signs_from = published.saturating_add(waiting_time(tx)?);
     let pair = KEY.parse(record)?;
     let is_compromised = KEY.is_compromised(tx, &pair.request);
@@ -102,7 +107,7 @@ pub(super) fn next_key(tx: &mut Tx) -> Result<Option<NextKey>> {
 }
 
 impl NextKey {
-    /// Returns the key for a response.
+    /// Returns the key's description for an API response, including when it starts signing.
     pub(super) fn summary(&self) -> GeneratedKey {
         let mut summary = self.pair.summary();
         summary.signs_from = Some(self.signs_from);
@@ -110,7 +115,7 @@ impl NextKey {
     }
 }
 
-/// Makes the next key pair the current one if its time has come, and returns the current one.
+/// Promotes the next key pair if its waiting period is over, and returns the current key pair.
 fn advance(tx: &mut Tx, context: &AttestedContext) -> Result<Option<KeyPair>> {
     let current = KEY.current(tx)?;
     let Some(next) = next_key(tx)?.filter(|next| next.signs_from <= seconds(context)) else {
@@ -130,7 +135,7 @@ fn replace(tx: &mut Tx, context: &AttestedContext, current: Option<&KeyPair>, su
     Ok(())
 }
 
-/// Returns the voted time in seconds between publication and first use of a key, by default 0.
+/// Returns the voted delay between a key's publication and its first use, in seconds. The default is 0.
 fn waiting_time(tx: &mut Tx) -> Result<u64> {
     let Some(text) = KEY.setting(tx, b"keyWaitingTime") else {
         return Ok(0);
@@ -138,17 +143,17 @@ fn waiting_time(tx: &mut Tx) -> Result<u64> {
     text.parse().map_err(|why| records::invalid_record(KEY.settings, why))
 }
 
-// Retired keys, which stay published while tokens that they signed can be valid.
+// Retired keys, which stay published while any token that they signed may still be valid.
 
-/// A retired public key.
+/// The public half of a signing key that has been replaced.
 pub(super) struct RetiredKey {
     pub(super) kid: String,
     pub(super) public_pem: String,
-    /// Latest expiry of its tokens, in seconds since 1970.
+    /// The latest expiry of any token signed with this key, in seconds since the Unix epoch.
     until: u64,
 }
 
-/// Records the expiry of a token that the key `kid` signs.
+/// Records the expiry of a token signed with the key `kid`.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -160,7 +165,8 @@ pub(super) fn record_expiry(tx: &mut Tx, kid: &str, expiry: u64) -> Result {
     Ok(())
 }
 
-/// Retires a replaced key until its last token has expired, and removes retired keys whose tokens have all expired.
+/// Marks a replaced key as retired until its last token expires, and removes retired keys whose tokens have all
+/// expired.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -187,7 +193,7 @@ pub(super) fn valid_retired_keys(tx: &mut Tx, now: u64) -> Result<Vec<RetiredKey
     Ok(keys)
 }
 
-/// Returns the request that a key was generated for, with which its id ends.
+/// Extracts the ID of the key generation request, which is the suffix of the key ID.
 fn request_of(kid: &str) -> &str {
     kid.rsplit_once('-').map_or("", |(_, request)| request)
 }

@@ -143,8 +143,8 @@ fn d23_tokens_have_times_that_are_numbers() {
     assert_eq!(discovery["jwks_uri"], "https://issuer.example.com/keys");
 }
 
-/// Entra supports no other algorithm (MicrosoftDocs/entra-docs, `docs/workload-id/workload-identity-federation-considerations.md`),
-/// and neither do AWS and Google.
+/// Microsoft Entra supports only RS256 (MicrosoftDocs/entra-docs,
+/// `docs/workload-id/workload-identity-federation-considerations.md`), as do AWS and Google.
 #[test]
 fn d45_tokens_are_rs256_unless_ps256_is_requested_or_voted() {
     let mut tx = enabled();
@@ -181,7 +181,7 @@ fn d45_tokens_are_rs256_unless_ps256_is_requested_or_voted() {
     }
 }
 
-/// Generates the voted key at a time and returns the response.
+/// Generates the voted key at time `now` and returns the response.
 fn generated_at(now: u64, tx: &mut Tx) -> Value {
     let caller = member("active");
     let outcome = run_attested_at(now, tx, |tx, context| {
@@ -362,10 +362,10 @@ fn d24_the_validity_of_tokens_is_bounded() {
     assert!(issued(&mut tx, &of(&at(60), &at(0))).is_ok());
 }
 
-/// Host data of the container.
+/// The test container's host data.
 const HOST_DATA: &str = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20";
 
-/// Has a clean room of a contract change the federation policy of a subject.
+/// Changes a subject's federation policy on behalf of one of the contract's clean rooms.
 fn delegate(tx: &mut Tx, contract: &str, subject: &str, (change, value): (&str, &str)) {
     let data = json!({"type": change, "claims": {"x-ms-sevsnpvm-hostdata": value}}).to_string();
     let params = vec![
@@ -437,7 +437,7 @@ fn d36_a_token_cannot_have_the_subject_of_another_contract() {
 fn d36_a_contract_can_always_use_its_own_id() {
     let mut tx = enabled();
     generate(&mut tx).unwrap();
-    // The other contract has delegated the id before this contract was accepted.
+    // Contract `d` delegated the subject `c` before contract `c` was accepted.
     tx.put("public:cgs.federation_subjects", "c", r#"["d"]"#);
     let vouchers = json!([{"x-ms-sevsnpvm-hostdata": HOST_DATA}]);
     let claims = json!({"x-ms-sevsnpvm-hostdata": ["aa"]});

@@ -1,4 +1,4 @@
-//! ID tokens: their claims and signature, and the subjects that a contract may use.
+//! Issuing ID tokens: their claims and signature, and the subjects that a contract may use.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use crypto::{RsaKey, Zeroizing};
@@ -15,22 +15,23 @@ use crate::{
     terms,
 };
 
-/// Default for the longest validity of a token, in seconds (D24).
+/// Default maximum lifetime of a token, in seconds (D24).
 const DEFAULT_LIFETIME: u64 = 3600;
 
-/// Tolerance for clean rooms whose clock is ahead, in seconds.
+/// Tolerance for a clean room's clock being ahead of the node's clock, in seconds.
 const CLOCK_SKEW: u64 = 3600;
 
-/// Latest time that is accepted, in seconds since 1970: the last second of the year 9999.
+/// Maximum accepted timestamp, in seconds since the Unix epoch: the last second of the year 9999.
 const MAX_TIME: u64 = 253_402_300_799;
 
-/// Subject to the contracts that have a federation policy for it: an index of the delegations, which decide.
+/// Maps a token subject to the contracts that have a federation policy for it. This is only an index. The delegation
+/// records are authoritative.
 const SUBJECTS: &str = "public:cgs.federation_subjects";
 
-/// Kind of the delegates that are subjects of tokens.
+/// The delegate kind for token subjects.
 pub(crate) const FEDERATION: &str = "oauth-federation-subjects";
 
-/// Parameters of a token request.
+/// The query parameters of a token request.
 struct TokenRequest {
     exp: u64,
     iat: u64,
@@ -42,13 +43,14 @@ struct TokenRequest {
     algorithm: Option<Algorithm>,
 }
 
-/// `POST /app/contracts/{contractId}/oauth/token?exp=&iat=&jti=&sub=&tid=&aud=[&nbf=][&iss=][&alg=]`: issues an ID token to a
-/// clean room that meets the policy of the contract or that of the delegate `oauth-federation-subjects/{sub}`. A delegation
-/// takes no rights from the clean rooms of the contract (D55). `alg` (`PS256`, `RS256`) overrides the voted algorithm (D45).
+/// `POST /app/contracts/{contractId}/oauth/token?exp=&iat=&jti=&sub=&tid=&aud=[&nbf=][&iss=][&alg=]`: issues an ID
+/// token to a clean room that meets the contract's policy or the policy of the `oauth-federation-subjects/{sub}`
+/// delegate. Delegating a subject does not take it away from the contract's own clean rooms (D55). `alg` (`PS256` or
+/// `RS256`) overrides the voted algorithm (D45).
 ///
 /// # Errors
-/// Those of evidence; 400 `EncryptionMissing`, `InvalidInput` that names the parameter, 403 `SubjectNotAllowed` (D36), 405
-/// `SigningKeyNotAvailable` or `IssuerUrlNotSet`, 403 `ContractDisabled`.
+/// Evidence errors; 400 `EncryptionMissing`; 400 `InvalidInput`, identifying the parameter; 403 `SubjectNotAllowed`
+/// (D36); 405 `SigningKeyNotAvailable` or `IssuerUrlNotSet`; 403 `ContractDisabled`.
 pub fn issue_token(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
     let request = AttestedRequest::read(caller, input)?;
     request.require_encryption_key()?;
@@ -82,7 +84,7 @@ pub fn issue_token(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut At
 }
 
 impl TokenRequest {
-    /// Parses the parameters, in the order in which the reference checks them.
+    /// Parses the query parameters, validating them in the same order as Azure CGS.
     fn parse(query: &Query) -> Result<Self> {
         let wrong = |name: &str| {
             let value = query.get(name).unwrap_or("undefined");
@@ -128,8 +130,8 @@ impl TokenRequest {
         })
     }
 
-    /// Limits the validity of the token, in length and relative to the clock of the node: it is not the clean room's choice
-    /// (D24).
+    /// Limits the token's lifetime and how far past the node's clock it may expire, so that a clean room cannot choose
+    /// an arbitrary validity period (D24).
     fn check_times(&self, max_lifetime: u64, now: u64) -> Result {
         let Self { exp, iat, .. } = self;
         if exp < iat || exp - iat > max_lifetime {
@@ -146,7 +148,7 @@ impl TokenRequest {
         Ok(())
     }
 
-    /// Returns the claims in the order of the reference. Times are numbers (D23).
+    /// Returns the token's claims in the same order as Azure CGS. Times are JSON numbers (D23).
     fn claims(&self, issuer: &str) -> Value {
         let mut claims = Map::from_iter([
             ("aud".to_owned(), Value::from(self.aud.as_str())),
@@ -161,7 +163,7 @@ impl TokenRequest {
     }
 }
 
-/// Returns the voted limit for the validity of a token, in seconds.
+/// Returns the voted maximum token lifetime, in seconds.
 fn max_lifetime(tx: &mut Tx) -> Result<u64> {
     let Some(text) = KEY.setting(tx, b"maximumTokenLifetime") else {
         return Ok(DEFAULT_LIFETIME);
@@ -169,7 +171,8 @@ fn max_lifetime(tx: &mut Tx) -> Result<u64> {
     text.parse().map_err(|why| records::invalid_record(KEY.settings, why))
 }
 
-/// Returns the issuer URL of the request, else that of the tenant, else that of the service. An empty URL counts as missing.
+/// Returns the issuer URL from the request, falling back to the tenant's URL and then the service's URL. An empty URL
+/// counts as missing.
 fn issuer(tx: &mut Tx, query: &Query, tenant: &str) -> Result<String> {
     let mut of_tenant = |table: &str| tx.get(table, tenant.as_bytes()).map(|url| records::lossy(&url));
     let found = query.get("iss").map(str::to_owned);
@@ -186,7 +189,7 @@ fn issuer(tx: &mut Tx, query: &Query, tenant: &str) -> Result<String> {
     found.ok_or_else(|| ApiError::new(405, "IssuerUrlNotSet", message))
 }
 
-/// Returns a signed compact JWS (RFC 7515).
+/// Signs the claims and returns a compact JWS (RFC 7515).
 fn sign(algorithm: Algorithm, key: &RsaKey, kid: &str, claims: &Value) -> Result<Zeroizing<Vec<u8>>> {
     let part = |value: &Value| URL_SAFE_NO_PAD.encode(to_js_text(value));
     let header = json!({ "alg": algorithm.name(), "typ": "JWT", "kid": kid });
@@ -197,19 +200,21 @@ fn sign(algorithm: Algorithm, key: &RsaKey, kid: &str, claims: &Value) -> Result
     ))
 }
 
-/// Signature algorithm of tokens (RFC 7518). One key is used with both, so the published key set names neither.
+/// The signature algorithm for ID tokens (RFC 7518). The same key is used with both algorithms, so the published key
+/// set does not specify one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Algorithm {
-    /// RSASSA-PSS, section 3.5.
+    /// RSASSA-PSS (RFC 7518 section 3.5).
     Ps256,
-    /// RSASSA-PKCS1-v1_5, section 3.3: the only one that AWS and Google accept, and that Microsoft supports.
+    /// RSASSA-PKCS1-v1_5 (RFC 7518 section 3.3). This is the only algorithm that AWS and Google accept and that
+    /// Microsoft supports.
     Rs256,
 }
 
 impl Algorithm {
     const ALL: [Self; 2] = [Self::Ps256, Self::Rs256];
 
-    /// Returns `alg` for the header of a token.
+    /// Returns the value of the token's `alg` header.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Ps256 => "PS256",
@@ -221,10 +226,10 @@ impl Algorithm {
         Self::ALL.into_iter().find(|algorithm| algorithm.name() == name)
     }
 
-    /// Parses the query parameter `alg`; `None` if it is absent or empty.
+    /// Parses the `alg` query parameter. Returns `None` if it is absent or empty.
     ///
     /// # Errors
-    /// 400 `InvalidInput` for another algorithm.
+    /// 400 `InvalidInput` for an unsupported algorithm.
     pub(super) fn requested(query: &Query) -> Result<Option<Self>> {
         let Some(name) = query.get("alg").filter(|name| !name.is_empty()) else {
             return Ok(None);
@@ -245,7 +250,6 @@ impl Algorithm {
             .ok_or_else(|| records::invalid_record(KEY.settings, format!("tokenAlgorithm is {name:?}")))
     }
 
-    /// Signs a message.
     pub(super) fn sign(self, key: &RsaKey, message: &[u8]) -> crypto::Result<Vec<u8>> {
         match self {
             Self::Ps256 => key.sign_pss(message),
@@ -254,12 +258,13 @@ impl Algorithm {
     }
 }
 
-// Subjects: a token must not be taken for that of another contract (D36).
+// Token subjects. A token must not be mistaken for another contract's token (D36).
 
-/// Updates the index by subject after a delegation of a contract was set or removed. Other kinds of delegates are ignored.
+/// Updates the subject index after a contract's delegation is set or removed. Delegates that are not token subjects are
+/// ignored.
 ///
 /// # Errors
-/// 403 `SubjectNotAllowed` for a policy for another contract (D36); 500 if a record is invalid.
+/// 403 `SubjectNotAllowed` if the subject is another contract's ID (D36); 500 if a record is invalid.
 pub(crate) fn update_subject_index(tx: &mut Tx, contract: &str, delegate: DelegateName<'_>, exists: bool) -> Result {
     let DelegateName { kind: FEDERATION, id } = delegate else {
         return Ok(());
@@ -281,9 +286,9 @@ pub(crate) fn update_subject_index(tx: &mut Tx, contract: &str, delegate: Delega
     Ok(())
 }
 
-/// Refuses a subject that is the id of another accepted contract, or that only another contract has a federation policy for. A
-/// contract can always use its own id, and those of the contracts that it replaced. `clock` is that of the node, in milliseconds
-/// since 1970.
+/// Rejects a token subject that is another accepted contract's ID, or for which only another contract has a federation
+/// policy. A contract can always use its own ID and the IDs of the contracts that it replaced. `clock` is the node's
+/// clock, in milliseconds since the Unix epoch.
 ///
 /// # Errors
 /// 403 `SubjectNotAllowed` or `NotParty`
@@ -321,8 +326,9 @@ fn has_policy(tx: &mut Tx, contract: &str, subject: &str, clock: u64) -> Result<
     .is_empty())
 }
 
-/// Refuses a subject that is the id of another accepted contract, and any but the own id if some members with a vote are no
-/// parties of the contract: relying parties may trust the other subjects as those of the consortium.
+/// Rejects a token subject that is another accepted contract's ID. If some voting members are not parties to the
+/// contract, only the contract's own ID is allowed, because relying parties may trust other subjects as representing
+/// the whole consortium.
 fn check_contract(tx: &mut Tx, contract: &str, subject: &str) -> Result {
     if subject != contract {
         terms::require_unanimous(tx, contract, &format!("The subject '{subject}'"))?;

@@ -21,7 +21,7 @@ const IDENTITY: Field<'_> = Field {
     name: "identifier",
 };
 
-/// A value with its digest, as a client makes them.
+/// Salts and hashes a personal value as a client would. Returns the digest and the `personalData` entry.
 fn sealed(field: Field<'_>, value: &str) -> (String, Value) {
     let salt = crypto::random_bytes::<32>().unwrap();
     let digest = field.digest(&salt, value);
@@ -52,7 +52,7 @@ fn check(tx: &mut Tx, proposal: &str, sent: &PersonalData) -> Result {
     check_proposal(tx, proposal.as_bytes(), &parsed, sent)
 }
 
-/// Stores the values of a proposal after the checks of its admission.
+/// Validates a proposal's personal values and stores them.
 fn admit(tx: &mut Tx, proposal: &str, values: &Value) -> Result {
     let sent = read(values)?;
     check(tx, proposal, &sent)?;
@@ -70,7 +70,7 @@ fn forget(tx: Tx) -> Tx {
     commit(tx)
 }
 
-/// An invitation with a digest in place of the name, as the constitution writes it.
+/// Sets up an invitation that has a digest in place of the email address, as the constitution would write it.
 fn invited() -> (Tx, String) {
     let mut tx = world();
     let (digest, value) = sealed(INVITATION, NAME);
@@ -121,7 +121,7 @@ fn identities_are_read_with_their_values() {
     let record =
         |digest: &str| json!({"accountType": "microsoft", "data": {"tenantId": "t", "identifier": digest}}).to_string();
     tx.put("public:ccf.gov.user_identities", "u", record(&digest));
-    // The same digest under another id is not that of a value.
+    // A digest copied to another user's record does not reveal the value.
     tx.put("public:ccf.gov.user_identities", "v", record(&digest));
     let ana = r#"{"id":"u","accountType":"microsoft","data":{"tenantId":"t","identifier":"Ana"}}"#;
     let output = get_identity(&mut tx, &member("active"), &input("identityId", "u", "", b"")).unwrap();

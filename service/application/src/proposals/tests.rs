@@ -155,7 +155,7 @@ fn d22_pages_link_on_with_every_parameter() {
     assert_eq!(seen, all);
 }
 
-/// The ledger limits the size of a page; the link continues after it.
+/// The ledger limits the size of a page, and the next link continues where the page ended.
 #[test]
 fn d22_a_page_may_end_before_the_asked_number() {
     let page = read_by(2, "", &[10, 12, 20, 45]).unwrap();

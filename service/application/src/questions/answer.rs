@@ -1,4 +1,5 @@
-//! The answer to a question: one JSON document, which becomes the encrypted content of a result.
+//! Submitting the answer to a question. The answer is a single JSON document, which becomes the encrypted content of a
+//! result.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::Zeroizing;
@@ -18,14 +19,16 @@ use crate::{
     results, terms,
 };
 
-/// Lengths of contents, in bytes. The length of an answer could tell how many groups it has.
+/// The allowed sizes of an answer, in bytes. Answers are padded because their length could reveal how many groups they
+/// contain.
 const SIZES: [usize; 4] = [1 << 10, 4 << 10, 16 << 10, 64 << 10];
 
-/// `POST /app/contracts/{contractId}/questions/{questionId}/answer`: answers a question that was begun. The clean room signs `{content}`:
-/// the base64 of a JSON document that is filled up with spaces to 1, 4, 16 or 64 KiB. The first answer counts.
+/// `POST /app/contracts/{contractId}/questions/{questionId}/answer`: answers a question that has been started. The
+/// clean room signs `{content}`, a base64-encoded JSON document padded with spaces to 1, 4, 16 or 64 KiB. Only the
+/// first answer is accepted.
 ///
 /// # Errors
-/// As [`super::begin`]; 400 `InvalidInput` for another content; 409 `QuestionNotBegun`.
+/// Any error from [`super::begin`]; 400 `InvalidInput` for invalid content; 409 `QuestionNotBegun`.
 pub fn answer(
     tx: &mut Tx,
     caller: &Caller,
@@ -41,7 +44,7 @@ pub fn answer(
     let question = QuestionRecord::require(tx, contract, id)?;
     match question.state_at(&now) {
         QuestionState::Begun => require_data_consent(tx, contract, id)?,
-        // Repeated, since the response was lost.
+        // The clean room is retrying the same answer after a lost response.
         QuestionState::Answered if results::is_answer(tx, contract, id, &content)? => {
             return Ok(Output::of(&question.status(id, &now))?.into());
         }
@@ -59,10 +62,10 @@ pub fn answer(
     settle(tx, context, &request, id, answered, &now)
 }
 
-/// Returns the content of an answer.
+/// Decodes and validates the content of an answer.
 ///
 /// # Errors
-/// 400 `InvalidInput`. No text quotes the content.
+/// 400 `InvalidInput`. Error messages never quote the content.
 fn content_of(data: &Value) -> Result<Zeroizing<Vec<u8>>> {
     let content = data.get("content").ok_or_else(|| invalid("content is missing."))?;
     let content = STANDARD.decode(records::text(content, "content")?);

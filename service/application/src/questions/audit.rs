@@ -1,4 +1,5 @@
-//! Check of questions for auditors: whether the service could write a record on the state before its transaction.
+//! Auditing of question records: checks that the service was allowed to write a record, given the state before the
+//! record's transaction.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use handler::Result;
@@ -17,27 +18,26 @@ use crate::{
     uptime::Instant,
 };
 
-/// What a transaction has written about a question.
+/// The writes that one transaction made for a question.
 #[derive(Debug, Clone, Copy)]
 pub struct QuestionStep<'a> {
-    /// Id of the contract.
     pub contract: &'a str,
-    /// Id of the question.
     pub id: &'a str,
-    /// Record in the table of questions ([`crate::QUESTIONS`]); `None` if it was removed.
+    /// The new record in the questions table ([`crate::QUESTIONS`]), or `None` if the record was removed.
     pub written: Option<&'a [u8]>,
-    /// Record in the table of charges ([`crate::CHARGES`]).
+    /// The record that the transaction wrote to the charges table ([`crate::CHARGES`]), if any.
     pub charge: Option<&'a Value>,
-    /// Whether there is a new record of the result with the same id ([`crate::RESULTS`]).
+    /// Whether the transaction wrote a result record with the question's ID ([`crate::RESULTS`]).
     pub has_result: bool,
 }
 
-/// Compares a step of a question with the state before: its asker has signed it, and could ask that; it was begun together with its charge,
-/// and has one answer. Returns a description of the first difference. The charge itself is compared by
-/// [`crate::charges::inconsistency`], and the result by [`crate::results::audit::inconsistency`].
+/// Checks a step of a question against the state before it. The asker must have signed the question and been allowed to
+/// ask it, the question must have been started together with its charge, and it must have only one answer. Returns a
+/// description of the first inconsistency. The charge itself is checked by [`crate::charges::inconsistency`], and the
+/// result by [`crate::results::audit::inconsistency`].
 ///
 /// # Errors
-/// 500 if a record of the state is invalid.
+/// 500 if a stored record is invalid.
 pub fn inconsistency(tx: &mut Tx, step: QuestionStep<'_>) -> Result<Option<String>> {
     let Some(written) = step.written else {
         return Ok(Some("the question was removed".into()));
@@ -128,7 +128,7 @@ fn begun(
     Ok(check(tx, &lineage, before, &now).err().map(|why| why.message))
 }
 
-/// Compares the end of a question, by a failure or an answer.
+/// Audits the step that closes a question with a failure or an answer.
 fn settled(
     tx: &mut Tx,
     step: QuestionStep<'_>,
@@ -164,7 +164,7 @@ fn settled(
     policy_difference(tx, step.contract, &room, clock)
 }
 
-/// Returns the time of the node's clock that a recorded time stands for, in milliseconds since 1970.
+/// Converts a recorded time to a node clock value, in milliseconds since the Unix epoch.
 fn clock_of(time: &Instant) -> u64 {
     u64::try_from(time.date.0).unwrap_or_default() * 1000
 }

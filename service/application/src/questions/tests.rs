@@ -1,4 +1,5 @@
-//! The way of a question from its asker to the reviewers, and what keeps it from being charged or answered twice.
+//! Tests for a question's lifecycle from asker to reviewers, including the guards against charging or answering it
+//! twice.
 
 mod consent;
 mod endings;
@@ -29,7 +30,7 @@ type Handler<B, T> = fn(&mut Tx, &Caller, Request<'_, B>, &mut AttestedContext) 
 
 const HOUR: u64 = 3_600_000;
 
-/// A service whose contract `c` has the parties ada and birch. Ada reviews results, birch receives them.
+/// A service whose contract `c` has the parties Ada and Birch. Ada reviews results, and Birch receives them.
 struct World {
     tx: Tx,
     now: u64,
@@ -55,13 +56,14 @@ fn add_member(tx: &mut Tx, name: &str) -> Person {
     Person { id, key }
 }
 
-/// Content of an answer, in the shortest length.
+/// Builds an answer payload, padded to the smallest allowed size.
 fn content(text: &str) -> Value {
     json!({ "content": STANDARD.encode(format!("{text:<1024}")) })
 }
 
 impl World {
-    /// `change` adds members to the analysis `counts`, which charges 500 of 1,200.
+    /// Sets up the analysis `counts`, which charges 500 of a budget of 1,200. `change` returns extra fields for the
+    /// analysis.
     fn with_analysis(change: impl FnOnce(&Person) -> Value) -> Self {
         let mut tx = with_policy();
         let ada = add_member(&mut tx, "ada");
@@ -107,7 +109,7 @@ impl World {
         self.tx = commit(self.tx.clone());
     }
 
-    /// Runs a handler, has the transaction audited, and commits it.
+    /// Runs a handler, audits the transaction and commits it.
     fn call<B, T>(
         &mut self,
         handler: Handler<B, T>,
@@ -132,7 +134,8 @@ impl World {
         Ok(output)
     }
 
-    /// Compares what the open transaction writes about a question, changed, with the state before.
+    /// Applies `change` to the question record that the open transaction writes, then audits the record against the
+    /// previous state.
     fn fault(&self, id: &str, change: impl Fn(&mut Value)) -> Option<String> {
         let written = |table: &str, key: &str| self.tx.writes().get(table, key.as_bytes()).flatten().cloned();
         let mut record: Value = serde_json::from_slice(&written(&format!("{QUESTIONS}c"), id)?).unwrap();
@@ -153,7 +156,7 @@ impl World {
         audit::inconsistency(&mut before(), step).unwrap()
     }
 
-    /// Returns the signed question of a member.
+    /// Signs a question as the given member, and returns the caller and the request body.
     fn signed(&mut self, person: fn(&Self) -> &Person, id: &str, parameters: &Value) -> (Caller, Value) {
         let digest = Approved::read(&mut self.tx, "c", "counts").unwrap().digest;
         let payload = json!({
@@ -175,14 +178,14 @@ impl World {
         )
     }
 
-    /// Asks as birch for people from an age on.
+    /// Asks a question as Birch, with `youngest` as the minimum age.
     fn ask(&mut self, id: &str, youngest: i64) -> Result<Value> {
         let (caller, request) = self.signed(|world| &world.birch, id, &json!({"youngest": youngest}));
         self.call(ask, &caller, id, &request)
             .map(|output| body(output.output()))
     }
 
-    /// Sends signed data of a clean room.
+    /// Sends signed data from a clean room to `handler`.
     fn send<B, T>(&mut self, handler: Handler<B, T>, id: &str, data: &Value) -> Result<Value> {
         let request = container().signed_request(&data.to_string());
         let output = self.call(handler, &Caller::anonymous(), id, &request)?;
@@ -193,7 +196,7 @@ impl World {
         self.send(begin, id, &json!({}))
     }
 
-    /// Returns the states of all questions, by the list for members.
+    /// Returns the state of every question, as reported by the members' list endpoint.
     fn states(&mut self) -> Vec<String> {
         let asked = Input {
             now: self.now,
@@ -282,7 +285,7 @@ fn an_answer_is_a_result_that_only_its_reviewers_open() {
     });
     assert!(!in_clear, "no table has the answer in the clear");
 
-    // The reviewer's share has the key.
+    // The reviewer's share contains the result key.
     let shared = world.call(results::review, &member(&ada), "q", &json!({})).unwrap();
     let sealed = STANDARD
         .decode(body(shared.output())["sealed"].as_str().unwrap())

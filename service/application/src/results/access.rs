@@ -10,13 +10,13 @@ use crate::{
     terms,
 };
 
-/// 403 `ReviewerMissing`
+/// Builds a 403 `ReviewerMissing` error.
 pub(super) fn reviewer_missing(contract: &str, member: &str) -> ApiError {
     let message = format!("Reviewer {member} of contract {contract} is no longer a member.");
     ApiError::forbidden("ReviewerMissing", message)
 }
 
-/// Refuses a caller who is neither reviewer nor recipient.
+/// Rejects a caller that is neither a reviewer nor a recipient.
 ///
 /// # Errors
 /// 403 `NotResultRecipient`
@@ -28,7 +28,8 @@ pub(super) fn check_reader(contract: &str, terms: &ResultTerms, reader: &Princip
     Err(ApiError::forbidden("NotResultRecipient", message))
 }
 
-/// 403 `ResultNotApproved`, with the way out if the terms have none.
+/// Builds the 403 `ResultNotApproved` error. If the terms make approval impossible, the message explains how to fix
+/// them.
 pub(super) fn not_approved(
     contract: &str,
     id: &str,
@@ -61,10 +62,10 @@ pub(super) fn not_approved(
     ApiError::forbidden("ResultNotApproved", message)
 }
 
-/// Returns the terms of a contract about its results.
+/// Returns the part of a contract's terms that governs results.
 ///
 /// # Errors
-/// 403 `ResultTermsMissing` if the members have not agreed on reviewers and recipients; 500 if the terms are invalid.
+/// 403 `ResultTermsMissing` if the terms do not list reviewers and recipients; 500 if the terms are invalid.
 pub(super) fn agreed(tx: &mut Tx, contract: &str) -> Result<ResultTerms> {
     terms::of_contract(tx, contract)?.results.ok_or_else(|| {
         let message = format!(

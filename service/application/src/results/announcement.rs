@@ -1,4 +1,5 @@
-//! The announcement of a result: its description, the terms about results, and its key, which is split among the reviewers.
+//! Announcing a result: its description, the contract's result terms, and the result key, which is split among the
+//! reviewers.
 
 use std::collections::BTreeMap;
 
@@ -22,26 +23,27 @@ use crate::{
     terms,
 };
 
-/// Results of a contract that wait for reviewers.
+/// Maximum number of results per contract that can await review.
 const MAX_PENDING: usize = 100;
 
 const MAX_ID: usize = 64;
 
-/// Texts of a description, each with its greatest length in bytes.
+/// The string fields of a result description, each with its maximum length in bytes.
 const TEXTS: [(&str, usize); 3] = [("name", 255), ("summary", 8192), ("location", 2048)];
 
-/// Integers up to this one are exact in JavaScript.
+/// Maximum declared file size. JavaScript represents integers exactly only up to this value.
 const MAX_SIZE: u64 = 1 << 53;
 
-/// `PUT /app/contracts/{contractId}/results/{resultId}`: announces a result, `{name, digest, size, summary, location?}`, signed
-/// by a clean room that meets the policy of the contract. Responds with a fresh key of 32 bytes to encrypt the file with, followed
-/// by the commitment, of 32 bytes too.
+/// `PUT /app/contracts/{contractId}/results/{resultId}`: announces a result. The data,
+/// `{name, digest, size, summary, location?}`, is signed by a clean room that meets the contract's policy. The response
+/// is a fresh 32-byte key for encrypting the file, followed by the 32-byte commitment.
 ///
-/// The same announcement can be repeated until a reviewer has decided, for example if the response was lost. Each one draws
-/// another key, and only the last one is valid: that with the commitment of the result.
+/// The same announcement can be repeated until a reviewer has decided, for example if the response was lost. Each
+/// announcement generates a new key. Only the latest key is valid, which is the one returned with the result's current
+/// commitment.
 ///
 /// # Errors
-/// Those of evidence and of the signature; 400 `EncryptionMissing`, `InvalidInput` that names the field; 403
+/// Evidence and signature errors; 400 `EncryptionMissing`; 400 `InvalidInput`, identifying the field; 403
 /// `ContractNotAccepted`, `ContractDisabled`, `ResultTermsMissing`, `ReviewerMissing` or `ResultLimitReached`; 409
 /// `ResultAlreadyAnnounced`.
 pub fn announce(
@@ -72,19 +74,19 @@ pub fn announce(
     release(tx, context, &verified, item, move || Ok(released))
 }
 
-/// A result that was just announced.
+/// The key and commitment of a newly announced result.
 pub(super) struct NewResult {
-    /// The key to encrypt its file with.
+    /// The key for encrypting the result's file.
     pub(super) key: Zeroizing<[u8; 32]>,
-    /// HMAC-SHA-256 of the description.
+    /// HMAC-SHA-256 of the result's description.
     commitment: Digest,
 }
 
 impl NewResult {
-    /// Draws a key, splits it among the reviewers, and records the result with its first step.
+    /// Generates a result key, splits it among the reviewers, and records the result with its first step.
     ///
     /// # Errors
-    /// 403 `ReviewerMissing`; 500 if the terms of the contract are invalid.
+    /// 403 `ReviewerMissing`; 500 if the contract's terms are invalid.
     pub(super) fn record(
         tx: &mut Tx,
         context: &AttestedContext,
@@ -111,7 +113,7 @@ impl NewResult {
     }
 }
 
-/// Checks the id of a result, or of a question.
+/// Validates the format of a result or question ID.
 ///
 /// # Errors
 /// 400 `InvalidInput`
@@ -127,7 +129,8 @@ pub(crate) fn check_id(id: &str) -> Result {
     )))
 }
 
-/// Refuses an id that is taken, except by the same description without decisions, and too many waiting results.
+/// Rejects an announcement if its ID is already taken or too many results await review. Repeating an identical
+/// announcement is allowed until a reviewer has decided.
 fn check_new(tx: &mut Tx, contract: &str, id: &str, description: &Description) -> Result {
     if let Some(earlier) = ResultRecord::find(tx, contract, id)? {
         if earlier.decisions.is_empty() && PrivateRecord::read(tx, contract, id)?.description == description.0 {
@@ -143,7 +146,7 @@ fn check_new(tx: &mut Tx, contract: &str, id: &str, description: &Description) -
     check_pending(tx, contract)
 }
 
-/// Refuses another result while too many wait for their reviewers.
+/// Rejects a new result if too many results already await review.
 ///
 /// # Errors
 /// 403 `ResultLimitReached`
@@ -160,59 +163,60 @@ pub(crate) fn check_pending(tx: &mut Tx, contract: &str) -> Result {
     Err(ApiError::forbidden("ResultLimitReached", message))
 }
 
-// The key of a result between announcement and approval.
+// Protection of a result's key between announcement and approval.
 //
-// A secret is split into shares, one for each reviewer, of which as many as the terms demand restore it (Shamir). It encrypts
-// the key of the result. The shares are encrypted to the certificates of the reviewers, and the secret is forgotten.
+// A secret encrypts the result key, and is split with Shamir's scheme into one share per reviewer. The threshold is the
+// number of approvals that the terms require. Each share is encrypted to its reviewer's certificate, and the secret is
+// then discarded.
 
-/// Private record of a result.
+/// The part of a result's record that is stored in a private table.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct PrivateRecord {
-    /// JSON text that the commitment is about.
+    /// The result's description: the exact JSON text that the commitment covers.
     pub(super) description: String,
-    /// Key of the commitment, in hexadecimal digits.
+    /// The commitment's HMAC key, hex-encoded.
     pub(super) salt: String,
-    /// `None` once the result is rejected.
+    /// The split result key, or `None` once the result has been rejected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) key: Option<SplitKey>,
-    /// Reasons of the reviewers, by member id.
+    /// The reviewers' reasons, keyed by member ID.
     #[serde(default)]
     pub(super) reasons: BTreeMap<String, String>,
 }
 
-/// Key of a result that the shares of reviewers open.
+/// A result key that can be recovered only from the reviewers' shares.
 #[derive(Serialize, Deserialize)]
 pub(super) struct SplitKey {
-    /// The key, encrypted with the secret, in base64.
+    /// The result key, encrypted with the shared secret, in base64.
     wrapped: String,
-    /// Shares by member id.
+    /// Each reviewer's encrypted share, keyed by member ID.
     reviewers: BTreeMap<String, EncryptedShare>,
-    /// Shares that came with approvals, in base64, by member id.
+    /// The shares submitted with approvals, in base64, keyed by member ID.
     #[serde(default)]
     submitted: BTreeMap<String, String>,
 }
 
 #[derive(Serialize, Deserialize)]
 struct EncryptedShare {
-    /// SHA-256 of the share in hexadecimal digits, to refuse another one.
+    /// Hex-encoded SHA-256 of the share, used to verify the share when it is submitted.
     digest: String,
-    /// The share, and the key of the result for a reviewer who may read it at once, encrypted to the certificate of the
-    /// reviewer, in base64.
+    /// The share, encrypted to the reviewer's certificate, in base64. For a reviewer with early access, it also
+    /// contains the result key.
     sealed: String,
 }
 
 impl PrivateRecord {
-    /// Reads the record of a result that has a public one.
+    /// Reads a result's private record, which must exist if the public record does.
     ///
     /// # Errors
-    /// 500 if it is missing or invalid.
+    /// 500 if the record is missing or invalid.
     pub(super) fn read(tx: &mut Tx, contract: &str, id: &str) -> Result<Self> {
         let table = shares_table(contract);
         let record = tx
             .get(&table, id.as_bytes())
             .ok_or_else(|| records::invalid_record(&table, "it is missing"))?;
-        // The text of the parser could quote the record.
+        // Discard the parser's error message, which could quote private data from the record.
         serde_json::from_slice(&record).map_err(|_| records::invalid_record(&table, "malformed JSON"))
     }
 
@@ -221,21 +225,22 @@ impl PrivateRecord {
     }
 }
 
-/// Returns the private table of the results of a contract.
+/// Returns the name of the private table for a contract's results.
 fn shares_table(contract: &str) -> String {
     format!("results-{contract}")
 }
 
-/// Returns the purpose of an encrypted share, without which it cannot be decrypted.
+/// Returns the encryption context that binds a share to its contract and result. The share cannot be decrypted without
+/// it.
 fn purpose(contract: &str, id: &str) -> Vec<u8> {
     [b"cgs result share", &*records::composite_key(contract, id)].concat()
 }
 
 impl SplitKey {
-    /// Splits a key among the reviewers.
+    /// Splits a result key among the reviewers.
     ///
     /// # Errors
-    /// 403 `ReviewerMissing` if one of them is no member any more.
+    /// 403 `ReviewerMissing` if a reviewer is no longer a member.
     pub(super) fn new(
         tx: &mut Tx,
         context: &AttestedContext,
@@ -278,15 +283,15 @@ impl SplitKey {
         })
     }
 
-    /// Returns the encrypted share of a reviewer.
+    /// Returns a reviewer's encrypted share.
     pub(super) fn sealed(&self, member: &str) -> Option<&str> {
         self.reviewers.get(member).map(|share| share.sealed.as_str())
     }
 
-    /// Keeps the share of a reviewer who approves.
+    /// Verifies and stores the share that a reviewer submits with its approval.
     ///
     /// # Errors
-    /// 400 `ShareInvalid` if it is not the share of this reviewer.
+    /// 400 `ShareInvalid` if the share is not this reviewer's share.
     pub(super) fn submit(&mut self, member: &str, share: &str) -> Result {
         self.check(member, share)?;
         self.submitted.insert(member.to_owned(), share.to_owned());
@@ -304,10 +309,11 @@ impl SplitKey {
         Err(ApiError::bad_request("ShareInvalid", message))
     }
 
-    /// Restores the key from the submitted shares, and that of a reviewer whose approval is the only missing one.
+    /// Reconstructs the result key from the submitted shares. `own` adds the member ID and share of a reviewer whose
+    /// approval is the only one missing.
     ///
     /// # Errors
-    /// 400 `ShareInvalid`; 500 if the shares do not open the key.
+    /// 400 `ShareInvalid`; 500 if the shares do not decrypt the key.
     pub(super) fn restore(&self, own: Option<(&str, &str)>) -> Result<Zeroizing<Vec<u8>>> {
         let failed = |why: &dyn std::fmt::Display| ApiError::internal(format!("failed to reconstruct the key: {why}"));
         let mut shares = self.submitted.clone();
@@ -328,17 +334,18 @@ impl SplitKey {
     }
 }
 
-// Descriptions.
+// Result descriptions.
 
-/// Description of a result by its clean room, as JSON text. It is private: the ledger has a commitment to it.
+/// A clean room's description of its result, as JSON text. The description is private, and only a commitment to it is
+/// public.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Description(pub(super) String);
 
 impl Description {
-    /// Reads `{name, digest, size, summary, location?}`, and adds the ids of contract and result.
+    /// Parses `{name, digest, size, summary, location?}` and adds the contract and result IDs.
     ///
     /// # Errors
-    /// 400 `InvalidInput` that names the field.
+    /// 400 `InvalidInput`, identifying the field.
     pub(super) fn read(data: &Value, contract: &str, id: &str) -> Result<Self> {
         let data = data.as_object().ok_or_else(|| invalid("data must be a JSON object."))?;
         let known = ["name", "digest", "size", "summary", "location"];
@@ -380,12 +387,12 @@ impl Description {
         Ok(Self(to_js_text(&all.into())))
     }
 
-    /// Returns HMAC-SHA-256 of the text.
+    /// Returns the HMAC-SHA-256 of the description, keyed with `salt`.
     pub(super) fn commitment(&self, salt: &[u8; 32]) -> Digest {
         hmac_sha256(salt, self.0.as_bytes())
     }
 
-    /// Returns the name of the result.
+    /// Extracts the result's name from a description's JSON text.
     pub(super) fn name(text: &str) -> Option<String> {
         let description: Value = serde_json::from_str(text).ok()?;
         description.text("name").map(str::to_owned)

@@ -1,4 +1,5 @@
-//! Check of the steps of results for auditors: whether the service could take a step on the state before its transaction.
+//! Auditing of result steps: checks that the service was allowed to take a step, given the state before the step's
+//! transaction.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use handler::Result;
@@ -15,12 +16,12 @@ use crate::{
     signed_message, terms,
 };
 
-/// Compares a record of [`crate::RESULT_STEPS`], and the record of [`crate::RESULTS`] that its transaction wrote, with the state
-/// before. Returns a description of the first difference; for an approval or rejection, that covers the signature of the
-/// reviewer.
+/// Checks a [`crate::RESULT_STEPS`] record, and the [`crate::RESULTS`] record written in the same transaction, against
+/// the previous state. For an approval or rejection, this includes verifying the reviewer's signature. Returns a
+/// description of the first inconsistency.
 ///
 /// # Errors
-/// 500 if a record of the state is invalid.
+/// 500 if a stored record is invalid.
 pub fn inconsistency(tx: &mut Tx, contract: &str, step: &Value, written: Option<&[u8]>) -> Result<Option<String>> {
     let (time, clock) = terms::recorded_time(step);
     if time != Some(terms::time(tx, contract, clock)?) {
@@ -77,7 +78,8 @@ fn announced(before: Option<&ResultRecord>, after: Option<&ResultRecord>) -> Opt
     (!is_new).then(|| "a new result already has decisions or has no record".into())
 }
 
-/// `opened` distinguishes the release of the key from that of a share.
+/// Audits a read of a result. `opened` is `true` if the result key was released, and `false` if only a reviewer's share
+/// was.
 fn read(
     terms: &ResultTerms,
     by: &Principal,

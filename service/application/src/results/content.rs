@@ -1,5 +1,5 @@
-//! Results that answer questions: their content is short, so the clean room gives it to the service, which keeps it encrypted as the
-//! file of any other result.
+//! Storage for results that answer questions. An answer is small, so the clean room sends it to the service, which
+//! stores it encrypted in the same way as any other result's file.
 
 use std::io;
 
@@ -23,15 +23,16 @@ use crate::{
     result_record::{ResultRecord, ResultState},
 };
 
-/// Summary of all answers. What was asked is public in the question.
+/// The fixed summary used for every answer. The details are already public in the question.
 const SUMMARY: &str = "The answer to a question";
 
-/// Returns the private table of encrypted contents, by the ids of results.
+/// Returns the name of the private table that maps a result ID to its encrypted content.
 fn contents_table(contract: &str) -> String {
     format!("result-contents-{contract}")
 }
 
-/// Checks that an answer can reach its recipients under the terms of a contract, before anything is charged for it.
+/// Checks that the contract's terms allow an answer to reach its recipients, before anything is charged for the
+/// question.
 ///
 /// # Errors
 /// 403 `ResultTermsMissing` or `ReviewerMissing`.
@@ -52,15 +53,15 @@ pub(crate) fn check_answerable(tx: &mut Tx, contract: &str) -> Result {
     Ok(())
 }
 
-/// Returns whether a contract has a result with this id.
+/// Returns whether the contract has a result with the given ID.
 pub(crate) fn is_announced(tx: &mut Tx, contract: &str, id: &str) -> bool {
     tx.has(&super::table(contract), id.as_bytes())
 }
 
-/// Announces the answer to a question as a result with its id, and keeps the encrypted content.
+/// Announces a question's answer as a result with the question's ID, and stores the encrypted content.
 ///
 /// # Errors
-/// As [`check_answerable`].
+/// The same as [`check_answerable`].
 pub(crate) fn announce_answer(
     tx: &mut Tx,
     context: &AttestedContext,
@@ -84,7 +85,7 @@ pub(crate) fn announce_answer(
     Ok(())
 }
 
-/// Returns whether a content is that of a result.
+/// Returns whether `content` matches the digest of the stored result.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -94,7 +95,7 @@ pub(crate) fn is_answer(tx: &mut Tx, contract: &str, id: &str, content: &[u8]) -
     Ok(description.text("digest") == Some(&hex::encode(sha256(content))))
 }
 
-/// Removes the content of a rejected result, whose key is deleted.
+/// Removes the content of a rejected result, whose key has been deleted.
 pub(super) fn remove(tx: &mut Tx, contract: &str, id: &str) {
     let table = contents_table(contract);
     if tx.has(&table, id.as_bytes()) {
@@ -110,13 +111,13 @@ pub struct ResultContent {
     content: String,
 }
 
-/// `GET /app/contracts/{contractId}/results/{resultId}/content`: the encrypted file of a result that answers a question, for reviewers,
-/// and for recipients once it is approved.
+/// `GET /app/contracts/{contractId}/results/{resultId}/content`: returns the encrypted file of a result that answers a
+/// question. Reviewers can fetch it at any time, and recipients after approval.
 ///
 /// # Errors
-/// As [`authorise`]; 403 `ResultTermsMissing`, `NotResultRecipient`, `ResultNotApproved`,
-/// `UserDocumentRuntimeOptionDisabled` or `TableKeyDeleted`; 404 `ResultNotFound`, or
-/// `ResultContentNotFound` if the service does not have the file.
+/// Any error from [`authorise`]; 403 `ResultTermsMissing`, `NotResultRecipient`, `ResultNotApproved`,
+/// `UserDocumentRuntimeOptionDisabled` or `TableKeyDeleted`; 404 `ResultNotFound`, or `ResultContentNotFound` if the
+/// service does not store the file.
 pub fn get_content(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<ResultContent>> {
     authorise(tx, caller)?;
     let contract = input.param("contractId");

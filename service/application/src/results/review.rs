@@ -1,4 +1,4 @@
-//! The part of the reviewers and recipients: fetching a share, deciding, and opening.
+//! Endpoints for reviewers and recipients: fetching a share, approving or rejecting a result, and opening it.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use handler::{ApiError, Caller, Input, Output, Request, Result, Untyped};
@@ -25,31 +25,31 @@ use crate::{
     terms::{self, Moment},
 };
 
-/// Longest signed decision, in bytes.
+/// Maximum size of a signed decision, in bytes.
 const MAX_REQUEST_BYTES: usize = 4096;
 
-/// Longest reason, in bytes.
+/// Maximum length of a reviewer's reason, in bytes.
 const MAX_REASON_BYTES: usize = 4096;
 
-/// Type of the signed message.
+/// The message type in the header of a signed decision.
 const MESSAGE_TYPE: &str = "result_decision";
 
-/// Longest public key in PEM, in bytes.
+/// Maximum size of a PEM public key, in bytes.
 const MAX_KEY_BYTES: usize = 4096;
 
-/// A reviewer, and the result that it asks about.
+/// The context of a reviewer's request: the reviewer and the result under review.
 struct Review<'a> {
     contract: &'a str,
     id: &'a str,
     reviewer: Principal,
     terms: ResultTerms,
     record: ResultRecord,
-    /// Time by which the terms of the contract are judged.
+    /// The time at which the contract's terms are evaluated.
     time: Moment,
 }
 
 impl<'a> Review<'a> {
-    /// Checks that the caller may review a result that is not decided yet.
+    /// Checks that the caller is a reviewer and that the result is still pending.
     fn begin(tx: &mut Tx, caller: &Caller, input: &'a Input, context: &AttestedContext) -> Result<Self> {
         require_active_member(tx, caller)?;
         let contract = input.param("contractId");
@@ -80,7 +80,7 @@ impl<'a> Review<'a> {
         })
     }
 
-    /// Writes the record of a step and returns the response.
+    /// Records the review step and builds the response.
     fn finish<T: Serialize>(&self, tx: &mut Tx, action: Action, body: &T) -> AttestedResult<T> {
         let step = RecordedStep::new(
             (self.contract, self.id),
@@ -108,12 +108,13 @@ pub struct SealedShare {
     sealed: String,
 }
 
-/// `POST /app/contracts/{contractId}/results/{resultId}/review`: the share of a reviewer, encrypted to its certificate, and with
-/// it the key of the result, unless the reviewer is also a recipient that the terms do not let look first.
+/// `POST /app/contracts/{contractId}/results/{resultId}/review`: returns the reviewer's share, encrypted to its
+/// certificate. The result key is included too, unless the reviewer is also a recipient and the terms do not give it
+/// early access.
 ///
 /// # Errors
-/// 403 `CallerNotAuthorized`, `ContractNotAccepted`, `ContractDisabled`, `ResultTermsMissing` or `NotResultReviewer`; 404
-/// `ResultNotFound`; 409 `ResultAlreadyDecided` or `ReviewerChanged`. For the answer to a question, 403
+/// 403 `CallerNotAuthorized`, `ContractNotAccepted`, `ContractDisabled`, `ResultTermsMissing` or `NotResultReviewer`;
+/// 404 `ResultNotFound`; 409 `ResultAlreadyDecided` or `ReviewerChanged`. For the answer to a question, also 403
 /// `UserDocumentRuntimeOptionDisabled` or `TableKeyDeleted`.
 pub fn review(
     tx: &mut Tx,
@@ -165,11 +166,11 @@ pub struct ResultRejection {
     pub reason: Option<String>,
 }
 
-/// `POST /app/contracts/{contractId}/results/{resultId}/approve`: approves a result, `{request, share, reason?}`. `request` is
-/// the signed decision in base64.
+/// `POST /app/contracts/{contractId}/results/{resultId}/approve`: approves a result. The body is `{request, share,
+/// reason?}`, where `request` is the signed decision in base64.
 ///
 /// # Errors
-/// As [`review`]; 400 `InvalidInput`, `DecisionInvalid` or `ShareInvalid`.
+/// Any error from [`review`]; 400 `InvalidInput`, `DecisionInvalid` or `ShareInvalid`.
 pub fn approve(
     tx: &mut Tx,
     caller: &Caller,
@@ -179,11 +180,11 @@ pub fn approve(
     decide(tx, caller, &input, context, Verdict::Approve)
 }
 
-/// `POST /app/contracts/{contractId}/results/{resultId}/reject`: rejects a result, `{request, reason?}`. That is final, and
-/// deletes its key.
+/// `POST /app/contracts/{contractId}/results/{resultId}/reject`: rejects a result. The body is `{request, reason?}`. A
+/// rejection is final and deletes the result key.
 ///
 /// # Errors
-/// As [`review`]; 400 `InvalidInput` or `DecisionInvalid`.
+/// Any error from [`review`]; 400 `InvalidInput` or `DecisionInvalid`.
 pub fn reject(
     tx: &mut Tx,
     caller: &Caller,
@@ -204,10 +205,10 @@ fn decide(
     let body = records::read_body(input)?;
     let request = signed_request(tx, &review, &body, verdict)?;
     if verdict == Verdict::Approve && review.record.approvals().any(|id| id == caller.id) {
-        // A repeated request, whose response was lost.
+        // The reviewer is retrying after a lost response.
         return Ok(Output::of(&review.status(tx))?.into());
     }
-    // A rejection releases nothing, so it stays possible after a withdrawal.
+    // A rejection releases nothing, so it is allowed even after consent to the data has been withdrawn.
     if verdict == Verdict::Approve {
         require_data_consent(tx, review.contract, review.id)?;
     }
@@ -243,7 +244,7 @@ fn decide(
     review.finish(tx, action, &status)
 }
 
-/// Returns the signed decision of a request in base64, once it is verified.
+/// Verifies the signed decision in a request body and returns it in base64.
 fn signed_request(tx: &mut Tx, review: &Review<'_>, body: &Value, verdict: Verdict) -> Result<String> {
     let request = signed_message::in_body(body, "decision", MAX_REQUEST_BYTES)?;
     let subject = Subject {
@@ -273,19 +274,20 @@ fn reason(body: &Value) -> Result<Option<&str>> {
     Ok(Some(reason))
 }
 
-// Decisions that reviewers sign.
+// Signed reviewer decisions.
 
-/// The result that a decision is about.
+/// Identifies the result that a signed decision applies to.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Subject<'a> {
     pub(super) contract: &'a str,
     pub(super) id: &'a str,
-    /// It differs after each announcement, so a decision about an earlier one is invalid.
+    /// The result's commitment. It changes with every announcement, which invalidates decisions about a previous
+    /// announcement.
     pub(super) commitment: &'a str,
 }
 
 impl Subject<'_> {
-    /// Returns the signed document.
+    /// Returns the payload that a reviewer signs for `verdict`.
     pub(super) fn payload(&self, verdict: Verdict) -> Value {
         json!({
             "contractId": self.contract,
@@ -295,10 +297,10 @@ impl Subject<'_> {
         })
     }
 
-    /// Verifies that the holder of a certificate (PEM) has signed this decision.
+    /// Verifies that the holder of the PEM `certificate` signed this decision.
     ///
     /// # Errors
-    /// A text that completes "the signed decision …".
+    /// A phrase that completes the sentence "The signed decision …".
     pub(super) fn verify(
         &self,
         message: &[u8],
@@ -317,7 +319,7 @@ impl Subject<'_> {
     }
 }
 
-// Recipients.
+// The endpoint for recipients.
 
 /// The public key with which the result's key is encrypted.
 #[derive(JsonSchema)]
@@ -332,16 +334,16 @@ pub struct ResultKeyRequest {
     pub share: Option<String>,
 }
 
-/// `POST /app/contracts/{contractId}/results/{resultId}/open`: the key of an approved result for a recipient or reviewer,
-/// wrapped for `publicKey` (RSA, PEM in base64).
+/// `POST /app/contracts/{contractId}/results/{resultId}/open`: releases an approved result's key to a recipient or
+/// reviewer, wrapped for `publicKey` (a base64-encoded PEM RSA key).
 ///
-/// A reviewer who is also a recipient may send its `share` before it approves, once no other approval is missing. So it can read
-/// the file first.
+/// A reviewer that is also a recipient can send its `share` once no other approval is missing, so that it can read the
+/// file before approving.
 ///
 /// # Errors
-/// As [`authorise_write`]; 403 `ContractNotAccepted`, `ContractDisabled`, `ResultTermsMissing`, `NotResultRecipient` or
-/// `ResultNotApproved`; 404 `ResultNotFound`; 400 `InvalidInput` or `ShareInvalid`. For the answer to a question, 403
-/// `UserDocumentRuntimeOptionDisabled` or `TableKeyDeleted`.
+/// Any error from [`authorise_write`]; 403 `ContractNotAccepted`, `ContractDisabled`, `ResultTermsMissing`,
+/// `NotResultRecipient` or `ResultNotApproved`; 404 `ResultNotFound`; 400 `InvalidInput` or `ShareInvalid`. For the
+/// answer to a question, also 403 `UserDocumentRuntimeOptionDisabled` or `TableKeyDeleted`.
 pub fn open(
     tx: &mut Tx,
     caller: &Caller,

@@ -1,4 +1,4 @@
-//! The way of a result from a clean room to its recipients, and attempts to shorten it.
+//! Tests for a result's lifecycle from clean room to recipients, and for attempts to bypass review.
 
 mod attacks;
 mod flow;
@@ -22,19 +22,19 @@ use crate::{
 
 type Handler<B, T> = fn(&mut Tx, &Caller, Request<'_, B>, &mut AttestedContext) -> AttestedResult<T>;
 
-/// Selects a member of the world.
+/// Selects one of the test members.
 type Who = fn(&World) -> &Person;
 
 type Answer = Result<AttestedOutput, handler::ApiError>;
 
-/// A member with its key.
+/// A test member with its signing key.
 struct Person {
     id: String,
     key: SigningKey,
 }
 
-/// A service with the accepted contract `c`: hospital and owner review its results, both must approve, and the owner and the
-/// user `u1` receive them.
+/// A service with the accepted contract `c`. The members `hospital` and `owner` must both approve its results, and
+/// `owner` and the user `u1` receive them.
 struct World {
     tx: Tx,
     hospital: Person,
@@ -92,7 +92,7 @@ impl World {
         self.tx = commit(self.tx.clone());
     }
 
-    /// Runs a handler, and commits what it writes.
+    /// Runs a handler and commits its writes.
     fn call<B, T>(&mut self, handler: Handler<B, T>, caller: &Caller, body: &Value) -> Answer {
         let answer = run_on(&mut self.tx, handler, caller, body)?;
         self.commit();
@@ -119,7 +119,8 @@ impl World {
         record["commitment"].as_str().unwrap().to_owned()
     }
 
-    /// Fetches the share of a reviewer, and the key, if it gets that.
+    /// Fetches and decrypts a reviewer's share. Also returns the result key, which is empty if the reviewer has no
+    /// early access.
     fn share(&mut self, person: Who) -> (String, Vec<u8>) {
         let caller = member(&person(self).id);
         let outcome = self.call(review, &caller, &json!({})).unwrap();
@@ -131,7 +132,7 @@ impl World {
         (STANDARD.encode(&opened[..44]), opened[44..].to_vec())
     }
 
-    /// Returns a signed decision as the body of a request.
+    /// Builds a request body that contains a signed decision.
     fn decision(&mut self, person: Who, decision: &str) -> Value {
         let payload =
             json!({"contractId": "c", "resultId": "r1", "commitment": self.commitment(), "decision": decision});
@@ -153,7 +154,7 @@ impl World {
         self.call(reject, &caller, &request).map(|outcome| state(&outcome))
     }
 
-    /// Requests the key, with a share or without.
+    /// Requests the result key, optionally sending the caller's share.
     fn open(&mut self, caller: &Caller, share: Option<&str>) -> Result<Vec<u8>, handler::ApiError> {
         let request = json!({"publicKey": STANDARD.encode(container().public), "share": share});
         self.call(open, caller, &request)

@@ -9,7 +9,7 @@ use crate::{
     },
 };
 
-/// Returns a service with the accepted contract `c` and these members.
+/// Sets up a service with the accepted contract `c` and the given members.
 fn with_members(members: &[(&str, Value)]) -> Tx {
     let mut tx = world();
     tx.put(ACCEPTED_CONTRACTS, "c", "{}");
@@ -36,7 +36,7 @@ fn document_status(tx: &mut Tx, option: &str) -> String {
     text(&get_option(tx, &member("accepted"), &ask("c", option)).unwrap()).to_owned()
 }
 
-/// Returns ids as a list in JSON.
+/// Converts comma-separated IDs to a JSON array.
 fn listed(ids: &str) -> Value {
     ids.split(',').collect()
 }
@@ -173,7 +173,7 @@ fn d12_the_consent_status_is_not_public() {
     assert_eq!(refused(anonymous), (400, "AttestationMissing"));
 }
 
-/// Returns the response to a clean room, and its release record, if one was written.
+/// Checks consent as a clean room. Returns the response, and the key release record if one was written.
 fn consent(tx: &mut Tx, clean_room: &CleanRoom) -> (String, Option<Value>) {
     let before = tx.base().get(RELEASES, b"c").map(|one| one.value.clone());
     let input = Input {
@@ -248,7 +248,8 @@ fn options_are_disabled_until_they_are_voted() {
     }
 }
 
-/// Returns a service with the accepted document `u`, whose approvers are a member, a user of the same id, and another user.
+/// Sets up a service with the accepted document `u`, whose approvers are a member, a user with the same ID, and another
+/// user.
 fn with_document() -> Tx {
     let mut tx = world();
     let approver = |id: &str, kind: &str| json!({"approverId": id, "approverIdType": kind});
@@ -302,7 +303,7 @@ fn d15_approvers_with_equal_ids_have_separate_statuses() {
     let mut tx = with_document();
     assert_eq!(status_user_document(&mut tx), r#"{"status":"enabled"}"#);
     for caller in [user("active"), member("active")] {
-        // The contract id in the path is ignored.
+        // The contract ID in the path is ignored.
         disable_document(&mut tx, &caller, &ask_user_document("other", "u", "execution")).unwrap();
     }
     assert_eq!(status_user_document(&mut tx), off("active,active"));

@@ -43,7 +43,7 @@ fn read(tx: &mut Tx, caller: &Caller, id: &str, body: &Value) -> Answer {
     run_attested(tx, |tx, context| get_text(tx, caller, &request(id, body), context))
 }
 
-/// Writes the text in the clear, as a client without knowledge of sealed texts.
+/// Writes a draft in plaintext, as a client that does not support sealed text would.
 fn put_plain(tx: &mut Tx, by: &str, id: &str, draft: &Value) -> Result {
     put_contract(tx, &member(by), (&request(id, draft)).into()).map(drop)
 }
@@ -95,7 +95,7 @@ fn no_public_table_has_the_text() {
     );
 }
 
-/// A short text could be guessed if the ledger had a digest of it.
+/// A short text could be guessed if the ledger contained an unkeyed digest of it.
 #[test]
 fn a_short_text_cannot_be_guessed_from_public_tables() {
     let mut tx = world();
@@ -134,7 +134,7 @@ fn a_commitment_cannot_be_used_for_other_parties() {
         refused(put_plain(&mut tx, "mallory", "y", &drafted)),
         (400, "TextNotSealed")
     );
-    // As a text of its own the commitment is just a text.
+    // Sealing a copied commitment as the text of another contract does not reveal the original text.
     put(&mut tx, "mallory", "y", &drafted).unwrap();
     let told = body(read(&mut tx, &member("mallory"), "y", &json!({})).unwrap().output());
     assert!(!told["document"].as_str().unwrap().contains(TEXT));

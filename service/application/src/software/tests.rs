@@ -1,4 +1,4 @@
-//! The way of a signed release through a contract: admitted, current, held and withdrawn.
+//! Tests for a signed software version's lifecycle under a contract: admitted, in use, on hold and withdrawn.
 
 use attestation::simulated::{Ledger, Publisher, Release};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -15,7 +15,7 @@ use crate::{
 const HOST_DATA: &str = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20";
 const POLICY: &str = "public:ccf.gov.policies.cleanroom-c";
 
-/// A contract whose policy admits what a maker signs, from version 7 on.
+/// A contract whose policy admits software signed by one publisher, from version 7 upwards.
 struct World {
     tx: Tx,
     maker: Publisher,
@@ -56,7 +56,7 @@ impl World {
         self.maker.sign(release).unwrap()
     }
 
-    /// Asks for consent with a statement; returns the code of the refusal.
+    /// Checks consent as a clean room that presents `statement`. On refusal, returns the error code and message.
     fn ask(&mut self, statement: Option<&[u8]>) -> Result<(), String> {
         let mut body = container().request();
         if let Some(statement) = statement {
@@ -167,7 +167,7 @@ fn a_withdrawn_version_gets_nothing_without_its_statement_and_under_the_next_con
         .put(POLICY, "x-ms-sevsnpvm-hostdata", json!([HOST_DATA]).to_string());
     world.rule(&json!({"withdrawn": []}));
     world.ask(None).unwrap();
-    // Some tools write the fingerprint in plain base64.
+    // Some tools encode the issuer's fingerprint as standard base64 rather than base64url.
     let issuer = world.maker.issuer();
     let (head, subject) = issuer.split_once("::").unwrap();
     let issuer = format!("{}=::{subject}", head.replace('-', "+").replace('_', "/"));

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::*;
 use crate::testing::{NOW, commit, input, member, refused, text, world};
 
-/// A service with a key of its own, and the certificate of its node.
+/// A mock service identity: a node's signing key and its certificate chain.
 struct Service {
     node: SigningKey,
     chain: [Certificate; 2],
@@ -105,7 +105,7 @@ fn members_register_any_statement_once() {
         assert_eq!(check_record(&statement, &record).is_ok(), is_accepted, "{name}");
     }
     let known = tx.base().tx_id();
-    // Receipts of other ledgers are no part of what is registered.
+    // Receipts from other ledgers are not part of the registered statement.
     let with_receipt = Sign1::from_bytes(&statement)
         .unwrap()
         .with_receipts(&[vec![1]])
@@ -144,7 +144,7 @@ fn admitted_publishers_register_their_subjects_without_a_member() {
     assert_eq!(send(&mut tx, &nobody, &statement), Ok(by_publisher));
 }
 
-/// Everybody else sees the statement without its unprotected header.
+/// A statement is registered without its unprotected header, so its certificates must be in the protected header.
 #[test]
 fn a_statement_is_registered_with_its_certificates_or_not_at_all() {
     let (mut tx, _) = service();
@@ -208,7 +208,7 @@ fn the_service_states_accepted_proposals_and_nobody_else_does() {
     let payload: Value = serde_json::from_slice(&decision.payload).unwrap();
     assert_eq!(payload["votes"]["active"]["accepts"], true);
     assert_eq!(payload["actions"][0]["args"]["contract"]["data"], "pay 10");
-    // A node whose key was stolen could sign another one.
+    // An attacker with a stolen node key could sign a different decision.
     let forged = service.sign(&Decision {
         payload: b"{}".to_vec(),
         ..decision

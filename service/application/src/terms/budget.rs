@@ -1,4 +1,4 @@
-//! Limits of releases (`limits`): what was released is counted in the transaction that releases more.
+//! Key release limits (`limits`). Each key release is counted in the same transaction that performs it.
 
 use handler::{ApiError, Result, to_js_text};
 use kv::Tx;
@@ -14,38 +14,40 @@ use crate::{
     uptime::{Instant, Uptime},
 };
 
-/// Used share of a limit, in percent, from which on the parties are warned.
+/// The percentage of a limit that must be used before the parties are warned.
 const WARNING_SHARE: u64 = 80;
 
-/// Releases in a window from which on a limit warns of its end. Fewer are used up as agreed, for example one token an hour.
+/// Minimum number of key releases per window for a rate limit to trigger warnings. Smaller limits, such as one token
+/// per hour, are expected to be used up.
 const LEAST_IN_WINDOW: u64 = 5;
 
-/// Result of counting a release.
+/// The outcome of counting a key release against a contract's limits.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct CountedRelease {
-    /// The time of [`judged_at`].
+    /// The time at which the terms were evaluated, as returned by [`judged_at`].
     pub(crate) judged_at: Option<Moment>,
-    /// Whether a limit counts the release.
+    /// Whether any limit applies to the key release.
     pub(crate) is_limited: bool,
-    /// Whether the release was counted for an earlier request for the same.
+    /// Whether the key release was already counted for a previous attempt of the same request.
     pub(crate) is_repeat: bool,
 }
 
-/// Releases that a limit has counted.
+/// The key releases counted so far against one limit.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 struct Spent {
-    /// All of them.
+    /// Number of key releases across all windows.
     total: u64,
-    /// When the present window began. In records of earlier releases that is the first one, from which all are counted.
+    /// The start of the current window. In records from older versions of cgs, this is the start of the first window,
+    /// from which all windows are numbered.
     since: Option<Instant>,
-    /// The number of the present window, from [`Self::since`] on.
+    /// The index of the current window, counted from [`Self::since`].
     window: u64,
-    /// Releases in it.
+    /// Number of key releases in the current window.
     in_window: u64,
 }
 
-/// Returns the time by which a release under a contract is judged, which its record names; `None` if nothing depends on it. That
-/// is the case without terms and without a policy that is replaced from a date on.
+/// Returns the time at which a key release is evaluated, which goes into its record. Returns `None` if nothing depends
+/// on the time, because the contract has neither terms nor a scheduled policy replacement.
 ///
 /// # Errors
 /// 500 if the record is invalid.
@@ -60,12 +62,12 @@ pub(crate) fn judged_at(tx: &mut Tx, lineage: &Lineage, clock: u64) -> Result<Op
     }
 }
 
-/// Counts a release under all limits that it matches, unless that was done for an earlier request for the same. `item` is the kind
-/// and the id of the released item, and `request` the digest of the request in the release record, if it has an id. `clock` is that of
-/// the node, in milliseconds since 1970.
+/// Counts a key release against every matching limit, unless a previous attempt of the same request was already
+/// counted. `item` is the released item's kind and ID. `request` is the request digest in the key release record, if
+/// the request has an ID. `clock` is the node's clock, in milliseconds since the Unix epoch.
 ///
 /// # Errors
-/// 403 `LimitReached` that names the limit; 500 if a record is invalid.
+/// 403 `LimitReached`, identifying the limit; 500 if a record is invalid.
 pub(crate) fn charge(
     tx: &mut Tx,
     lineage: &Lineage,
@@ -113,7 +115,7 @@ pub(crate) fn charge(
     Ok(charge)
 }
 
-/// Returns how many releases each limit allows now, in the order of the limits.
+/// Returns how many more key releases each limit currently allows, in the order of the terms.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -126,17 +128,17 @@ pub(crate) fn left(tx: &mut Tx, contract: &str, in_force: &InForce, now: &Instan
     Ok(left)
 }
 
-/// A limit of which little is left.
+/// A key release limit that is nearly used up.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LowLimit {
     pub(crate) contract: String,
     pub(crate) limit: Limit,
-    /// Releases that it still allows.
+    /// Number of key releases that the limit still allows.
     pub(crate) left: u64,
 }
 
-/// Returns the limits of which most is used, in the contracts that a member decides on. `clock` is that of the node, in milliseconds
-/// since 1970. Those of contracts that are over, or under which nothing was released for long, need no attention.
+/// Returns the nearly exhausted limits in the contracts to which a member is a party. Contracts that have ended or have
+/// released nothing recently are omitted. `clock` is the node's clock, in milliseconds since the Unix epoch.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -149,7 +151,7 @@ pub(crate) fn low(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<LowLimit>
     Ok(low)
 }
 
-/// Returns those of [`low`] that belong to one contract.
+/// Returns one contract's nearly exhausted limits. See [`low`].
 fn low_of(tx: &mut Tx, contract: &str, in_force: &InForce, member: &str, now: Moment) -> Result<Vec<LowLimit>> {
     let is_asked = deciders(tx, &in_force.terms)?.iter().any(|party| party == member);
     if !is_asked || !has_recent_record(tx, RELEASES, contract, now)? {
@@ -170,7 +172,8 @@ fn low_of(tx: &mut Tx, contract: &str, in_force: &InForce, member: &str, now: Mo
     Ok(low.map(describe).collect())
 }
 
-/// Returns the key of a limit. Its second part is the JSON of what identifies the limit, so keys cannot collide.
+/// Returns the table key for a limit's counter. The second part of the key is the limit's identity as JSON, so keys
+/// cannot collide.
 fn limit_key(contract: &str, limit: &Limit) -> Vec<u8> {
     let (kind, item, seconds) = limit.identity();
     records::composite_key(contract, &json!([kind.name(), item, seconds]).to_string())
@@ -195,12 +198,12 @@ fn reached(contract: &str, at: usize, limit: &Limit) -> ApiError {
     ApiError::forbidden("LimitReached", message)
 }
 
-/// Returns whether the limit counts the release of an item.
+/// Returns whether this limit applies to releases of the given item.
 fn counts(limit: &Limit, (kind, id): (&str, &str)) -> bool {
     limit.kind.name() == kind && limit.item.as_ref().is_none_or(|item| item == id)
 }
 
-/// Returns whether so much is used that the parties are warned.
+/// Returns whether enough of the limit is used that the parties should be warned.
 fn is_low(limit: &Limit, left: u64) -> bool {
     let used = limit.most.saturating_sub(left);
     let is_regular = limit.per_seconds.is_some() && limit.most < LEAST_IN_WINDOW;
@@ -220,7 +223,7 @@ impl Spent {
         })
     }
 
-    /// Returns the same at another time, which may belong to another window.
+    /// Returns the usage as of `now`, starting a new window if the current window has ended.
     fn at(self, limit: &Limit, now: &Instant) -> Self {
         let Some(seconds) = limit.per_seconds else { return self };
         let seconds = i64::try_from(seconds.max(1)).unwrap_or(i64::MAX);
@@ -243,7 +246,7 @@ impl Spent {
         }
     }
 
-    /// Returns when the present window began.
+    /// Returns the start of the current window.
     fn begin(&self, seconds: i64) -> Option<Instant> {
         let since = self.since.clone()?;
         let earlier = i64::try_from(self.window).unwrap_or(i64::MAX).saturating_mul(seconds);
@@ -253,7 +256,8 @@ impl Spent {
         })
     }
 
-    /// As [`Self::at`], by dates alone: so did earlier releases, whose ledgers are audited.
+    /// Like [`Self::at`], but uses only the date and not the uptime. This is needed to audit ledgers from older
+    /// versions of cgs.
     fn at_date(self, seconds: i64, now: &Instant) -> Self {
         let since = self.since.unwrap_or_else(|| now.clone());
         let passed = now.date.0.saturating_sub(since.date.0);
@@ -267,8 +271,9 @@ impl Spent {
         }
     }
 
-    /// Returns how many releases are left. Where windows go by dates, the host can set the clock to one window and back to another, so the
-    /// total is capped as well: at the number for all windows from the first release to the end.
+    /// Returns how many key releases remain. If windows are based on dates alone, the host could switch the clock back
+    /// and forth between windows, so the total is also capped at the allowance for all windows from the first release
+    /// to the contract's expiry.
     fn left(&self, limit: &Limit, end: Option<Moment>) -> u64 {
         let Some(seconds) = limit.per_seconds else {
             return limit.most.saturating_sub(self.total);

@@ -1,4 +1,5 @@
-//! The time by which a contract is judged, and the dates that members have signed.
+//! The effective time at which a contract is evaluated, derived from the node's clock and the dates that members have
+//! signed.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::cose::Sign1;
@@ -8,39 +9,39 @@ use kv::Tx;
 use super::{Moment, Terms, deciders, of_contract};
 use crate::records::{self, COSE_HISTORY, JsonFields, MEMBERS_ACKS};
 
-/// Header with the time at which a member has signed, in seconds since 1970.
+/// The COSE header that holds the time at which a member signed a request, in seconds since the Unix epoch.
 const CREATED_AT: &str = "ccf.gov.msg.created_at";
 
-/// Returns the time by which a contract is judged: the later of the node's clock and the last date that one of those has signed who decide
-/// on it. The host sets the clock, so it could otherwise go on with a contract that has ended. A date that was wrong counts until the same
-/// member signs another one.
+/// Returns the time at which a contract is evaluated: the later of the node's clock and the latest date signed by any
+/// of its parties. The host controls the clock, and could otherwise keep an expired contract running. An incorrect
+/// signed date stays in effect until the same member signs another request.
 ///
 /// # Errors
-/// 500 if a record of a member is invalid.
+/// 500 if a member record is invalid.
 pub(crate) fn time(tx: &mut Tx, contract: &str, clock: u64) -> Result<Moment> {
-    // Nothing is released under terms that cannot be read.
+    // Falling back to empty terms is safe, because nothing is released under unreadable terms.
     let terms = of_contract(tx, contract).unwrap_or_default();
     time_under(tx, &terms, clock)
 }
 
-/// As [`time()`], for a contract with these terms.
+/// Like [`time()`], for a contract whose terms have already been read.
 ///
 /// # Errors
-/// As [`time()`].
+/// The same as [`time()`].
 pub(crate) fn time_under(tx: &mut Tx, terms: &Terms, clock: u64) -> Result<Moment> {
     let clock = of_clock(clock);
     Ok(last_signed(tx, terms)?.map_or(clock, |(_, date)| date.max(clock)))
 }
 
-/// Returns the time of the node's clock, which is in milliseconds since 1970.
+/// Converts the node's clock, in milliseconds since the Unix epoch, to a time in whole seconds.
 pub(crate) fn of_clock(clock: u64) -> Moment {
     Moment(i64::try_from(clock / 1000).unwrap_or(i64::MAX))
 }
 
-/// Returns the member whose last signed date is the latest of all who decide on a contract with these terms, and that date.
+/// Returns the party whose last signed request has the latest date, and that date.
 ///
 /// # Errors
-/// 500 if a record of a member is invalid.
+/// 500 if a member record is invalid.
 pub(crate) fn last_signed(tx: &mut Tx, terms: &Terms) -> Result<Option<(String, Moment)>> {
     let mut latest: Option<(String, Moment)> = None;
     for member in deciders(tx, terms)? {
@@ -52,7 +53,8 @@ pub(crate) fn last_signed(tx: &mut Tx, terms: &Terms) -> Result<Option<(String, 
     Ok(latest)
 }
 
-/// Returns the date of the last request that a member has signed, by its own clock: a decision, or an acknowledgement.
+/// Returns the date on a member's most recent signed governance request or acknowledgement. The date comes from the
+/// member's own clock.
 pub(crate) fn last_date_of(tx: &mut Tx, member: &str) -> Option<Moment> {
     let key = member.as_bytes();
     let decided = tx.written(COSE_HISTORY, key);

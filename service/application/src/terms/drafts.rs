@@ -1,4 +1,4 @@
-//! Terms in drafts and proposals: who may write and propose them, and whether the service enforces them.
+//! Validation of terms in drafts and proposals: who may write and propose them, and whether the service enforces them.
 
 use std::collections::BTreeSet;
 
@@ -22,13 +22,14 @@ const NO_FEATURES: &str = "this service's constitution has no features() functio
 const NOT_IN_RULES: &str = "this service's constitution does not enforce this term. Propose the constitution that \
      ships with this cgs version";
 
-/// Returns the terms in a stored draft or a request; `None` without terms, which an empty object means too.
+/// Returns the terms from a stored draft or a request, or `None` if they are absent, null or an empty object.
 pub(crate) fn of_draft(terms: Option<&Value>) -> Option<&Value> {
     terms.filter(|terms| !terms.is_null() && terms.as_object().is_none_or(|terms| !terms.is_empty()))
 }
 
-/// Checks the terms of a new draft, and whether the caller may write it: once a draft has parties, they alone change it, and
-/// a draft without parties cannot gain them. Others may have relied on their vote when they stored secrets for it.
+/// Validates a new draft's terms and checks that the caller may write the draft. Once a draft lists parties, only they
+/// can change it. Parties cannot be added to a draft that had none, because other members may have stored secrets for
+/// it on the assumption that they would get a vote.
 ///
 /// # Errors
 /// 400 `InvalidTerms` or `TermsNotSupported`, 403 `NotParty`.
@@ -58,7 +59,7 @@ pub(crate) fn check_author(tx: &mut Tx, caller: &Caller, id: &str, terms: Option
     Ok(())
 }
 
-/// 403 `NotParty`: the caller is no party of a contract.
+/// Builds the 403 `NotParty` error for a caller that is not a party to the contract.
 pub(crate) fn not_party(caller: &str, contract: &str, action: &str) -> ApiError {
     let message =
         format!("m[{caller}] cannot {action} because it is not a party to contract '{contract}' (terms.parties).");
@@ -71,11 +72,12 @@ fn terms_of(draft: &[u8]) -> Result<Terms> {
     Ok(terms.unwrap_or_default())
 }
 
-/// Refuses terms that this program does not enforce, and all terms if the constitution has no `features()`. Whether that
-/// lists them is known when the contract is proposed, as only then the constitution is run.
+/// Rejects terms that this version of cgs does not enforce, and rejects all terms if the constitution has no
+/// `features()` function. Whether `features()` lists each term is checked only when the contract is proposed, because
+/// the constitution is not run before that.
 fn check_enforced(tx: &mut Tx, terms: &Value) -> Result {
     let names = terms.as_object().into_iter().flatten().map(|(name, _)| name.as_str());
-    // An unknown name gets a better error from the parser.
+    // Leave unknown names to the parser, which gives a better error.
     let known = |name: &&str| Terms::is_known(name);
     if let Some(name) = names.filter(known).find(|name| !ENFORCED.contains(name)) {
         return Err(not_supported(name, "this cgs version does not enforce this term"));
@@ -98,10 +100,10 @@ fn check_enforced(tx: &mut Tx, terms: &Value) -> Result {
     Ok(())
 }
 
-// Proposals for contracts with terms. Audits do not repeat this check, so it may become stricter.
+// Checks on proposals for contracts with terms. Audits do not repeat these checks, so they can be tightened later.
 
-/// Checks the contracts in a proposal against their drafts: one with terms must be the stored draft, and a party must propose
-/// it. Returns the names of all their terms, which the constitution must know ([`check_features`]).
+/// Checks the contracts in a proposal against their drafts. A contract with terms must match its stored draft and be
+/// proposed by a party. Returns the names of all terms used, which the constitution must support ([`check_features`]).
 ///
 /// # Errors
 /// 400 `InvalidTerms` or `ProposalFailedToValidate`, 403 `NotParty`.
@@ -135,11 +137,11 @@ pub fn check_proposal(tx: &mut Tx, proposer: &str, proposal: &Value) -> Result<B
     Ok(names)
 }
 
-/// Refuses terms that the constitution does not know. `features` is the result of its function `features()`; `None` if it has
-/// none.
+/// Rejects terms that the constitution does not support. `features` is the result of the constitution's `features()`
+/// function, or `None` if it has no such function.
 ///
 /// # Errors
-/// 400 `TermsNotSupported` that names the first such term.
+/// 400 `TermsNotSupported`, identifying the first unsupported term.
 pub fn check_features(names: &BTreeSet<String>, features: Option<&Value>) -> Result {
     let known = features.and_then(|features| features.get("terms")?.as_array());
     let is_known = |name: &String| known.is_some_and(|known| known.iter().any(|one| one.as_str() == Some(name)));
@@ -150,12 +152,12 @@ pub fn check_features(names: &BTreeSet<String>, features: Option<&Value>) -> Res
     }
 }
 
-/// 400 `InvalidTerms`
+/// Builds a 400 `InvalidTerms` error.
 fn invalid(message: String) -> ApiError {
     InvalidTerms(message).into()
 }
 
-/// 400 `TermsNotSupported`
+/// Builds a 400 `TermsNotSupported` error.
 fn not_supported(name: &str, why: &str) -> ApiError {
     ApiError::bad_request("TermsNotSupported", format!("terms.{name}: {why}."))
 }

@@ -1,7 +1,7 @@
-//! Whose secrets are those of a contract, for requests that do not name an owner.
+//! Determines which secrets belong to a contract, for requests that do not specify an owner.
 //!
-//! Every member and user can store a secret under every contract. Only the parties decide on it, so only theirs are meant by a
-//! bare name. Users are no parties.
+//! Any member or user can store a secret under any contract. Only the parties govern the contract, so a name without an
+//! owner refers only to their secrets. Users are never parties.
 
 use std::collections::BTreeMap;
 
@@ -10,23 +10,23 @@ use kv::{Tx, TxId};
 
 use super::{CONTRACT_TERMS, Lineage, deciders};
 
-/// The parties of a contract, under their present and earlier ids.
+/// A contract's parties, under both their current and their former IDs.
 pub(crate) struct Owners {
-    /// The parties, or all active members with a vote if the contract names none.
+    /// The parties, or all Active voting members if the contract lists none.
     parties: Vec<String>,
-    /// Successions under the contract and those that it replaced, the earliest first.
+    /// The party ID changes under the contract and the contracts that it replaced, oldest first.
     successions: Vec<Succession>,
 }
 
-/// Earlier ids of parties, each with the next one.
+/// The party ID changes under one contract, mapping each former ID to its successor.
 struct Succession {
     former: BTreeMap<String, String>,
-    /// Last change of the terms, which is the succession or something later.
+    /// The transaction that last changed the terms, which is either the ID change or a later change.
     written: Option<TxId>,
 }
 
 impl Owners {
-    /// Reads the parties of a contract.
+    /// Reads a contract's parties and their former IDs.
     ///
     /// # Errors
     /// 500 if a record is invalid.
@@ -43,8 +43,9 @@ impl Owners {
         Ok(Self { parties, successions })
     }
 
-    /// Returns the present id of the party to which a secret belongs; `None` if its owner is no party. `stored` is the last write of the
-    /// secret: an owner whose place another member has taken may still be a member, and what it stores since then is its own.
+    /// Returns the current ID of the party that a secret belongs to, or `None` if its owner is not a party. `stored` is
+    /// the transaction that last wrote the secret. An owner that was succeeded as a party may still be a member, and
+    /// any secrets that it stores afterwards remain its own.
     pub(crate) fn party(&self, owner: &str, stored: Option<TxId>) -> Option<&str> {
         let seqno = |id: Option<TxId>| id.map(|id| id.seqno);
         let mut id = owner;

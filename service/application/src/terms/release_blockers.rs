@@ -1,5 +1,5 @@
-//! Why nothing is released under an accepted contract: it has ended, a party is missing, or the parties have not confirmed a recovery
-//! or restart of the service.
+//! Conditions that block key releases under an accepted contract: the contract has ended, a party is missing, or the
+//! parties have not confirmed a recovery or restart of the service.
 
 use handler::{ApiError, Result};
 use kv::{Tx, TxId};
@@ -14,8 +14,9 @@ use crate::{
 };
 
 impl Lineage {
-    /// Returns why nothing is released under the contract: its terms, or a restart that one of its parties has not confirmed. `clock`
-    /// is that of the node, in milliseconds since 1970.
+    /// Returns the error that blocks key releases under the contract, if any. The cause is either the contract's terms
+    /// or a recovery or restart that a party has not confirmed. `clock` is the node's clock, in milliseconds since the
+    /// Unix epoch.
     ///
     /// # Errors
     /// 500 if a record is invalid.
@@ -26,14 +27,15 @@ impl Lineage {
         if let Some(why) = self.recovery_obstacle(tx)? {
             return Ok(Some(why));
         }
-        // A contract that names no parties is that of every member with a vote.
+        // If a contract lists no parties, every voting member is a party.
         let is_party = |member: &str| self.in_force.terms.has_party(member) != Some(false);
         unconfirmed_members::obstacle(tx, &format!("Contract '{}'", self.contract), is_party)
     }
 }
 
 impl InForce {
-    /// Returns why nothing is released at this time of the node's clock; `None` if the contract is live.
+    /// Returns the error with which the terms block key releases at the node's time `now`, or `None` if the contract is
+    /// live.
     fn obstacle(&self, tx: &mut Tx, contract: &str, now: Moment) -> Result<Option<ApiError>> {
         let Terms {
             parties,
@@ -87,14 +89,14 @@ fn is_present(tx: &mut Tx, member: &str) -> Result<bool> {
     Ok(info.get("status").is_some_and(|status| status == "Active") && is_counted(tx, member)?)
 }
 
-// After a recovery of the service, some contracts wait for the parties.
+// Contracts that wait for their parties after a disaster recovery.
 //
-// A recovery ends the ledger where the recovered files end. Releases after that were made, and are not counted any more; software
-// that a party has withdrawn after that runs again, where the policy admits whatever its maker signs. The service cannot tell whether
-// there was anything, so the contract waits until each party has signed a state of the recovered service: a client does that only if
-// the service still has all transactions that it has seen.
+// A recovery truncates the ledger where the recovered files end. Later key releases happened but are no longer counted.
+// Software that a party withdrew later can run again, if the policy admits anything that its publisher signs. The
+// service cannot detect such a loss, so the contract waits until each party has signed a state of the recovered
+// service. A client signs only if the service still has every transaction that the client has seen.
 
-/// Returns the contracts that wait for a member's signature since a recovery.
+/// Returns the contracts that are waiting for a member to confirm the last recovery.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -105,7 +107,7 @@ pub(crate) fn awaiting(tx: &mut Tx, member: &str) -> Result<Vec<String>> {
     }
     for (contract, _) in tx.entries(ACCEPTED_CONTRACTS) {
         let contract = records::lossy(&contract);
-        // A contract that cannot be read releases nothing, and must not hide the others.
+        // Skip a contract that cannot be read. It releases nothing, and must not hide the other contracts.
         if is_awaiting(tx, &contract, member).unwrap_or_default() {
             awaiting.push(contract);
         }
@@ -113,7 +115,7 @@ pub(crate) fn awaiting(tx: &mut Tx, member: &str) -> Result<Vec<String>> {
     Ok(awaiting)
 }
 
-/// Returns whether a contract in force waits for a member's signature since a recovery.
+/// Returns whether a contract that has not been replaced is waiting for a member to confirm the last recovery.
 fn is_awaiting(tx: &mut Tx, contract: &str, member: &str) -> Result<bool> {
     let lineage = Lineage::read(tx, contract)?;
     if lineage.in_force.replaced_by.is_some() {
@@ -123,7 +125,8 @@ fn is_awaiting(tx: &mut Tx, contract: &str, member: &str) -> Result<bool> {
 }
 
 impl Lineage {
-    /// Returns why the contract allows no release since a recovery; `None` if it does.
+    /// Returns the error that blocks key releases until the parties confirm the last recovery, or `None` if no
+    /// confirmation is outstanding.
     ///
     /// # Errors
     /// 500 if a record is invalid.
@@ -153,9 +156,9 @@ impl Lineage {
         Ok(Some(ApiError::new(503, "RecoveryNotConfirmed", message)))
     }
 
-    /// Returns whether the contract depends on something from before a recovery that can have been lost: what was counted, or what a
-    /// party has withdrawn of the software that a maker signs. Spent budgets and withdrawals go on from the contracts that it replaces;
-    /// limits count anew.
+    /// Returns whether the contract depends on state that the recovery may have lost: usage counters, or withdrawals of
+    /// publisher-signed software. Budget spending and withdrawals carry over from replaced contracts, whereas limits
+    /// start from zero.
     fn depends_on_earlier(&self, tx: &mut Tx, recovery: TxId) -> Result<bool> {
         let terms = &self.in_force.terms;
         for (generation, (id, _)) in self.all().enumerate() {
@@ -171,7 +174,7 @@ impl Lineage {
         Ok(false)
     }
 
-    /// Returns the members whose signatures the contract needs since a recovery.
+    /// Returns the parties that still have to confirm the last recovery for this contract.
     fn missing(&self, tx: &mut Tx) -> Result<Vec<String>> {
         let Some(last) = last_recovery(tx)? else {
             return Ok(Vec::new());
@@ -201,7 +204,7 @@ fn last_recovery(tx: &mut Tx) -> Result<Option<Value>> {
     last.map(|(_, record)| records::parse(RECOVERIES, record)).transpose()
 }
 
-/// Returns whether something that clean rooms get or charge is counted.
+/// Returns whether the terms contain any key release limits or budgets.
 fn has_counters(terms: &Terms) -> bool {
     let Terms {
         limits,

@@ -1,4 +1,5 @@
-//! Checks the second part of `tests/data/terms.tsv`: who is let in where a contract has terms.
+//! Tests the second part of `tests/data/terms.tsv`, which specifies the requests that are allowed for a contract with
+//! terms.
 
 use handler::{ApiError, Caller, Input};
 use kv::{Tx, UNIT_KEY};
@@ -16,7 +17,7 @@ use crate::{
 };
 
 const TEXT: &str = include_str!("../../../../tests/data/terms.tsv");
-/// Number of rows, written by hand to detect lost ones.
+/// The expected number of rows, hard-coded so that lost rows are detected.
 const ROWS: usize = 7;
 const STATES: [&str; 6] = ["draft", "live", "ended", "paused", "replaced", "recovered"];
 
@@ -57,7 +58,7 @@ fn service(state: &str) -> Tx {
     commit(tx)
 }
 
-/// Makes a request, and returns its letter.
+/// Sends a request and returns the letter that represents its outcome in the table.
 fn letter(request: &str, caller: &str, state: &str) -> char {
     let mut tx = service(state);
     let caller = match caller {

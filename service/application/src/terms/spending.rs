@@ -1,7 +1,7 @@
-//! Sums of the budgets (`budgets`): what programs have charged, and what is left.
+//! Budget accounting (`budgets`): what workloads have charged, and what remains.
 //!
-//! A new text does not renew a budget: a contract that replaces another one goes on with the sums of the budgets
-//! that have the same names.
+//! A new contract does not reset a budget. When a contract replaces another, spending carries over for budgets with the
+//! same name.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use strict_input::amount::Amount;
 use super::{Budget, Lineage, Moment, Terms, deciders, has_recent_record, in_force_with};
 use crate::records::{self, BUDGETS, CHARGES};
 
-/// Amounts by the names of budgets.
+/// Amounts keyed by budget name.
 pub(crate) type Amounts = BTreeMap<String, Amount>;
 
 /// A budget in an accepted contract, and its remaining amount.
@@ -62,20 +62,20 @@ impl RemainingBudget {
         Amount::of_record(self.left, self.exact_left.as_deref())
     }
 
-    /// Returns the whole amount.
+    /// Returns the budget's total size.
     #[must_use]
     pub fn agreed(&self) -> Amount {
         Amount::of_record(self.most, self.exact_most.as_deref())
     }
 
-    /// Returns the share that the terms name, in percent, once it is spent.
+    /// Returns the budget's warning threshold, in percent, if spending has reached it.
     fn spent_share(&self) -> Option<u64> {
         let total = self.agreed();
         let spent = total.minus(self.rest());
         self.warn_at.filter(|share| spent.is_share_of(total, *share))
     }
 
-    /// Returns a sentence once the share is spent from which on the owners are warned.
+    /// Returns a warning message for the budget's owners if spending has reached the warning threshold.
     pub(crate) fn warning(&self) -> Option<String> {
         let share = self.spent_share()?;
         Some(format!(
@@ -87,7 +87,7 @@ impl RemainingBudget {
     }
 }
 
-/// Returns the budgets of a contract in the order of its terms.
+/// Returns a contract's budgets with their remaining amounts, in the order of its terms.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -96,10 +96,12 @@ pub(crate) fn status(tx: &mut Tx, lineage: &Lineage) -> Result<Vec<RemainingBudg
     lineage.in_force.terms.budgets.iter().map(status).collect()
 }
 
-/// Adds amounts to the sums of their budgets, and returns these budgets. Nothing may be written if one of them is too small.
+/// Adds the amounts to their budgets' totals and returns the updated budgets. If any budget is insufficient, none of
+/// the writes may be committed.
 ///
 /// # Errors
-/// 404 `BudgetNotFound`; 403 `BudgetExhausted` that names the budget and what is left; 500 if a record is invalid.
+/// 404 `BudgetNotFound`; 403 `BudgetExhausted`, reporting the budget and its remaining amount; 500 if a record is
+/// invalid.
 pub(crate) fn spend(tx: &mut Tx, lineage: &Lineage, amounts: &Amounts) -> Result<Vec<RemainingBudget>> {
     let contract = lineage.contract.as_str();
     let mut charged = Vec::new();
@@ -117,10 +119,10 @@ pub(crate) fn spend(tx: &mut Tx, lineage: &Lineage, amounts: &Amounts) -> Result
     Ok(charged)
 }
 
-/// Refuses amounts that their budgets do not have beside `reserved`.
+/// Checks that each budget can cover its amount in addition to the amounts already `reserved`.
 ///
 /// # Errors
-/// As [`spend`].
+/// The same as [`spend`].
 pub(crate) fn check_left(tx: &mut Tx, lineage: &Lineage, amounts: &Amounts, reserved: &Amounts) -> Result {
     let contract = lineage.contract.as_str();
     for (name, amount) in amounts {
@@ -142,10 +144,10 @@ pub(crate) fn check_left(tx: &mut Tx, lineage: &Lineage, amounts: &Amounts, rese
     Ok(())
 }
 
-/// Returns the budget of a name.
+/// Looks up a budget by name.
 ///
 /// # Errors
-/// 404 `BudgetNotFound` that names those of the contract.
+/// 404 `BudgetNotFound`, listing the contract's budgets.
 pub(crate) fn find<'a>(contract: &str, terms: &'a Terms, name: &str) -> Result<&'a Budget> {
     terms.budget(name).ok_or_else(|| {
         let known: Vec<String> = terms
@@ -166,7 +168,8 @@ pub(crate) fn find<'a>(contract: &str, terms: &'a Terms, name: &str) -> Result<&
     })
 }
 
-/// Returns the members whose data a budget protects: those that it names, or all who decide on the contract.
+/// Returns the members whose data a budget protects: its listed owners, or all of the contract's parties if it lists
+/// none.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -177,9 +180,9 @@ pub(crate) fn owners(tx: &mut Tx, terms: &Terms, budget: &Budget) -> Result<Vec<
     }
 }
 
-/// Returns the budgets that protect data of a member, and of which the share is spent that the terms name, each with its contract.
-/// Those of contracts that are over, or that nobody spends any more, need no attention. `clock` is that of the node, in milliseconds
-/// since 1970.
+/// Returns the budgets that a member owns and that have reached their warning threshold, each with its contract ID.
+/// Contracts that have ended or have had no recent charges are omitted. `clock` is the node's clock, in milliseconds
+/// since the Unix epoch.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -193,7 +196,7 @@ pub(crate) fn low(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<(String, 
     Ok(low)
 }
 
-/// Returns those of [`low`] that belong to one contract.
+/// Returns one contract's nearly exhausted budgets. See [`low`].
 fn low_of(tx: &mut Tx, contract: &str, member: &str, now: Moment) -> Result<Vec<RemainingBudget>> {
     let mut low = Vec::new();
     if !has_recent_record(tx, CHARGES, contract, now)? {
@@ -210,10 +213,11 @@ fn low_of(tx: &mut Tx, contract: &str, member: &str, now: Moment) -> Result<Vec<
     Ok(low)
 }
 
-/// Longest name of an unknown budget in an error, in characters.
+/// Maximum number of characters of an unknown budget name to quote in an error message.
 const MAX_SHOWN_CHARS: usize = 100;
 
-/// Returns the sum of a budget: that of the latest contract in the lineage which has one, since it includes those before.
+/// Returns the total spent from a budget. This is the total of the most recent contract in the lineage that has one,
+/// because it includes all previous spending.
 pub(crate) fn spent(tx: &mut Tx, lineage: &Lineage, name: &str) -> Result<Amount> {
     for (contract, _) in lineage.all() {
         if let Some(record) = records::get(tx, BUDGETS, &key(contract, name))? {
@@ -224,7 +228,7 @@ pub(crate) fn spent(tx: &mut Tx, lineage: &Lineage, name: &str) -> Result<Amount
     Ok(Amount::default())
 }
 
-/// Returns the key of a sum. Limits have JSON arrays of three items, so the keys differ.
+/// Returns the table key for a budget's total. Limits use JSON arrays of three items, so the keys cannot collide.
 fn key(contract: &str, name: &str) -> Vec<u8> {
     records::composite_key(contract, &json!(["budget", name]).to_string())
 }

@@ -1,4 +1,4 @@
-//! Terms of an accepted contract, judged when a clean room asks.
+//! Tests for how an accepted contract's terms apply to clean room requests.
 
 use std::collections::BTreeSet;
 
@@ -24,8 +24,8 @@ const HOUR: u64 = 3_600_000;
 /// Six hours after [`NOW`].
 const END: &str = "2026-11-30T06:53:20Z";
 
-/// Returns a service whose contract `c` has these terms in force, and the secrets `active_s` and `other_s`, which were stored
-/// before it was accepted.
+/// Sets up contract `c` with the given terms in force, and the secrets `active_s` and `other_s`, which were stored
+/// before the contract was accepted.
 fn with_terms(terms: &Value, unanimous: bool) -> Tx {
     let mut tx = with_policy();
     for id in ["active_s", "other_s"] {
@@ -51,7 +51,7 @@ fn request(contract: &str, secret: &str) -> Input {
     }
 }
 
-/// Releases a secret to a clean room and commits that.
+/// Releases a secret to a clean room and commits the transaction.
 fn release(tx: &mut Tx, now: u64, secret: &str) -> Result<Value> {
     release_to(tx, now, &request("c", secret))
 }
@@ -103,7 +103,7 @@ fn nothing_is_released_after_the_end() {
     assert_eq!(consent(&mut tx, NOW + 6 * HOUR)["reason"]["code"], "ContractEnded");
 }
 
-/// The request of a clean room can wait long for its commit, and runs again then.
+/// A clean room's request can wait a long time to commit, and may then be rerun.
 #[test]
 fn a_release_that_was_asked_for_before_the_end_is_refused_after_it() {
     let mut tx = with_terms(&json!({ "validUntil": END }), true);
@@ -252,7 +252,7 @@ fn releases_are_counted_by_kind_and_by_item() {
     );
 }
 
-/// Returns the request of a clean room that has an id.
+/// Builds a clean room request with the given request ID.
 fn with_id(room: &CleanRoom, id: &str) -> Input {
     let mut body = room.request();
     body["requestId"] = id.into();
@@ -287,7 +287,7 @@ fn a_release_whose_answer_was_lost_counts_once() {
     assert_eq!(code(release_to(&mut tx, NOW, &asked)), "LimitReached", "another value");
 }
 
-/// Docker and Kubernetes start a program that fails again and again, beside the same sidecar.
+/// Docker and Kubernetes repeatedly restart a failing workload while its sidecar keeps running.
 #[test]
 fn a_clean_room_that_asks_again_for_the_same_secret_uses_up_no_limit() {
     let mut tx = with_terms(&json!({ "limits": [{"kind": "secret", "most": 2}] }), true);

@@ -1,4 +1,4 @@
-//! Ballots of approvers and the decision that follows from them.
+//! Approvers' ballots on user document proposals, and the resulting decision.
 
 use handler::{ApiError, Caller, Output, Request, Result, Sent, to_js_text};
 use kv::Tx;
@@ -25,10 +25,11 @@ pub struct UserBallot {
     ballot: Sent<String>,
 }
 
-/// `POST /app/users/proposals/{proposalId}/ballots/submit`: accepts or rejects a proposal. Each approver has one ballot.
+/// `POST /app/users/proposals/{proposalId}/ballots/submit`: submits the caller's ballot to accept or reject a proposal.
+/// Each approver can vote once.
 ///
 /// # Errors
-/// As [`authorise_write`]; 404 `ProposalNotFound`, 403 `NotProposalApprover`, 409 `ProposalNotOpen` or
+/// Any error from [`authorise_write`]; 404 `ProposalNotFound`, 403 `NotProposalApprover`, 409 `ProposalNotOpen` or
 /// `BallotAlreadySubmitted`, 400 `InvalidInput` (D4) or `InvalidBallotValue`.
 pub fn submit_ballot(
     tx: &mut Tx,
@@ -57,9 +58,9 @@ pub fn submit_ballot(
     Output::of(&proposal.status())
 }
 
-/// Decides Open proposals again after a member or user was removed. A proposal is accepted if all remaining approvers have
-/// accepted it. It is withdrawn if neither an approver nor the proposer remains, since otherwise its document could never
-/// change again.
+/// Re-evaluates the Open proposals after a member or user is removed. A proposal is accepted if all remaining approvers
+/// have accepted it. It is withdrawn if neither the proposer nor any approver remains, because its document could
+/// otherwise never change again.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -81,7 +82,7 @@ pub fn reconsider(tx: &mut Tx) -> Result<Output> {
     Ok(Output::no_content())
 }
 
-/// Returns the Open proposals that an approver has not decided on, as items of its inbox.
+/// Returns inbox items for the Open proposals on which an approver has not voted.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -104,7 +105,8 @@ pub(crate) fn awaiting(tx: &mut Tx, approver: &Principal) -> Result<Vec<Value>> 
     Ok(items)
 }
 
-/// Returns the approvers of a proposal that are members or users now, as the status record has them.
+/// Returns the proposal's approvers that are currently registered members or users, in the format of the status
+/// record's `present` field.
 pub(super) fn registered_approvers(tx: &mut Tx, action: &Value) -> Result<Value> {
     let approvers = stored_approvers(action)?;
     let registered = approvers.iter().filter(|approver| is_registered(tx, approver));
@@ -112,7 +114,8 @@ pub(super) fn registered_approvers(tx: &mut Tx, action: &Value) -> Result<Value>
     Ok(registered.map(entry).collect())
 }
 
-/// Returns the approvers except those removed since the proposal was made. Approvers that are not registered yet remain.
+/// Returns the approvers, excluding any that have been removed since the proposal was made. Approvers that have not
+/// registered yet are kept.
 fn remaining_approvers(tx: &mut Tx, info: &Value, mut approvers: Vec<Principal>) -> Vec<Principal> {
     let present = info.list("present").iter();
     let present: Vec<Principal> = present
@@ -152,7 +155,7 @@ fn add_ballot(info: &mut Value, voter: &Principal, ballot: &str) {
     }
 }
 
-/// Returns the state that follows from the ballots. Without approvers, nothing is accepted (D7).
+/// Returns the proposal state that results from the ballots. A proposal with no approvers is never accepted (D7).
 fn decide(proposal: &Proposal, approvers: &[Principal]) -> &'static str {
     let has_accepted = |approver: &Principal| {
         proposal
@@ -168,7 +171,7 @@ fn decide(proposal: &Proposal, approvers: &[Principal]) -> &'static str {
     }
 }
 
-/// Writes the accepted document.
+/// Stores the proposed document as accepted.
 fn accept(tx: &mut Tx, proposal: &Proposal) {
     let mut record = Map::new();
     let mut copy = |from: &Value, names: &[&str]| {

@@ -3,7 +3,7 @@ use serde_json::Value;
 use super::*;
 use crate::testing::{body, commit, input, member, refused, text, user, world};
 
-/// A service with drafts of documents: u names its approvers, free does not. Both have version 2.2.
+/// Sets up two document drafts at version 2.2: `u`, which lists approvers, and `free`, which does not.
 fn with_drafts() -> Tx {
     let mut tx = world();
     let approvers = approvers();
@@ -66,7 +66,7 @@ fn document(tx: &mut Tx, id: &str) -> String {
     text(&output.unwrap()).to_owned()
 }
 
-/// A proposal p of the member for document u.
+/// Sets up the proposal `p` for document `u`, made by the member `active`.
 fn proposed() -> Tx {
     let mut tx = with_drafts();
     assert_eq!(
@@ -330,7 +330,7 @@ fn d17_accepted_members_propose_and_decide_nothing() {
     assert_eq!(refused(status(&mut tx, "p9")), (404, "ProposalNotFound"));
 }
 
-/// A member and a user approve; the user is there when the document is proposed.
+/// Sets up a proposal whose approvers are a member and a user, where the user is registered when the proposal is made.
 fn proposed_to_a_user() -> Tx {
     let mut tx = with_drafts();
     tx.put("public:ccf.gov.users.certs", "active", "PEM");
@@ -365,7 +365,7 @@ fn votes_of_all_remaining_approvers_accept() {
     );
 }
 
-/// The proposer was an approver, so no principal is left that could withdraw the proposal.
+/// The proposer was also an approver, so no principal remains that could withdraw the proposal.
 #[test]
 fn a_proposal_without_approvers_and_proposer_is_withdrawn() {
     let mut tx = proposed_to_a_user();
@@ -396,7 +396,7 @@ fn without_approvers_nothing_is_accepted() {
     );
 }
 
-/// A document may be proposed to a user who was invited and has not come yet.
+/// A document can be proposed to a user who has been invited but has not registered yet.
 #[test]
 fn approvers_that_are_not_registered_yet_are_waited_for() {
     let mut tx = proposed();

@@ -1,4 +1,4 @@
-//! Delayed and repeated requests that would undo a withdrawal.
+//! Tests for delayed and retried requests that would undo a withdrawal.
 
 use handler::{Caller, Output, Query};
 
@@ -17,7 +17,7 @@ type Switch = fn(&mut Tx, &Caller, &Input) -> Result<Output>;
 
 const STALE: (u16, &str) = (412, "PreconditionFailed");
 
-/// A service with the members `active` and `other`, who have both approved the document `d` of the contract `c`.
+/// A service with the members `active` and `other`, who have both approved document `d` under contract `c`.
 struct Service {
     tx: Tx,
     contract: &'static str,
@@ -39,7 +39,7 @@ impl Service {
         }
     }
 
-    /// Returns the query of a request that is prepared now.
+    /// Returns a query string with a precondition at the current transaction.
     fn read(&self) -> String {
         format!("{PARAMETER}={}", self.tx.base().tx_id())
     }
@@ -115,11 +115,12 @@ fn d56_delayed_consent_does_not_undo_a_withdrawal() {
         service.switch(withdraw, "active", &before_any).unwrap();
         assert_eq!(refused(service.switch(give, "active", &delayed)), STALE);
 
-        // The consent is withdrawn already, and the member withdraws it again to cancel a request in transit.
+        // The consent is already withdrawn, and the member withdraws it again to cancel a request that is still in
+        // transit.
         let delayed = service.read();
         service.switch(withdraw, "active", "").unwrap();
         assert_eq!(refused(service.switch(give, "active", &delayed)), STALE);
-        // Clients of Azure CGS send no precondition.
+        // Azure CGS clients send no precondition.
         service.switch(give, "active", "").unwrap();
     }
 }
@@ -178,7 +179,7 @@ fn d56_delayed_put_does_not_restore_a_replaced_value() {
     assert_eq!(stored, r#"{"value":"one file"}"#);
 }
 
-/// Clean rooms of a contract also receive the secrets of the contracts that it has replaced.
+/// A contract's clean rooms also receive the secrets of the contracts that it replaced.
 #[test]
 fn d56_deleted_secret_does_not_return_through_a_replaced_contract() {
     let mut service = Service::new();

@@ -1,4 +1,4 @@
-//! Policies of each kind of evidence, policies that replace the present one from a date on, and delegations.
+//! Tests for per-kind policies, scheduled policy replacement and delegation.
 
 use attestation::{
     ParsedEvidence as _,
@@ -96,10 +96,10 @@ fn the_version_covers_only_the_claims_of_the_kind() {
 
 const HOST_DATA: &str = "x-ms-sevsnpvm-hostdata";
 
-/// One hour after [`NOW`].
+/// The time at which the scheduled policy takes effect: one hour after [`NOW`].
 const FROM: (&str, u64) = ("2026-11-30T01:53:20Z", NOW + 3_600_000);
 
-/// Returns the contract `c`, whose clean rooms must show `next` from [`FROM`] on.
+/// Sets up contract `c` with the policy `next` scheduled to take effect at [`FROM`].
 fn with_next(next: &Value) -> Tx {
     let mut tx = with_policy();
     tx.put("secrets-c", "active_s", r#"{"value":"v"}"#);
@@ -111,7 +111,7 @@ fn with_next(next: &Value) -> Tx {
     commit(tx)
 }
 
-/// Asks for the secret. The record of a release must be one that an auditor accepts.
+/// Requests the secret and, if it is released, asserts that the key release record passes an audit.
 fn ask(tx: &mut Tx, room: &CleanRoom, clock: u64) -> &'static str {
     let params = vec![("contractId", "c".to_owned()), ("secretName", "active_s".to_owned())];
     let asked = Input {
@@ -141,7 +141,7 @@ fn the_earlier_program_gets_nothing_from_the_date_on() {
     assert_eq!(ask(&mut tx, &earlier, FROM.1 - 1), "released");
     assert_eq!(ask(&mut tx, &earlier, FROM.1), "VerifySnpAttestationFailed");
     assert_eq!(ask(&mut tx, &next, FROM.1), "released");
-    // What it has delegated falls with it.
+    // Delegations made by the previous workload lapse along with its own access.
     let data = json!({"type": "add", "claims": {HOST_DATA: "aa"}}).to_string();
     let params = [
         ("contractId", "c"),
@@ -166,7 +166,7 @@ fn the_earlier_program_gets_nothing_from_the_date_on() {
     assert!(find(&mut tx, "c", delegate, FROM.1).unwrap().claims.is_empty());
 }
 
-/// A policy has alternatives for each kind of evidence, which all end.
+/// A scheduled policy replaces the previous policy's alternatives for every kind of evidence.
 #[test]
 fn tokens_that_the_earlier_policy_accepted_are_refused_from_the_date_on() {
     let mut tx = with_next(&json!({HOST_DATA: ["aa"]}));
@@ -216,7 +216,7 @@ fn a_release_before_the_date_cannot_be_recorded_after_it() {
     );
 }
 
-/// Returns a clean room on a simulated machine whose collateral is from the day of [`NOW`].
+/// Returns a clean room on a simulated TDX machine whose collateral was issued on the day of [`NOW`].
 fn judged_today() -> CleanRoom {
     let machine = TdxMachine::new(i64::try_from(NOW / 1000).unwrap()).unwrap();
     simulated::accept_root(&machine.root().id());
@@ -231,7 +231,7 @@ fn judged_today() -> CleanRoom {
     }
 }
 
-/// Returns the contract `c`, whose clean rooms on Intel TDX need collateral of at most 30 days.
+/// Sets up contract `c` with a policy that requires Intel TDX collateral to be at most 30 days old.
 fn with_limit_of_30_days() -> Tx {
     let mut tx = with_policy();
     let policy = json!({"tdx-mrtd": ["ab".repeat(48)], "tdx-tcb-status": ["UpToDate"], "tdx-collateral-age": [30]});
@@ -242,7 +242,7 @@ fn with_limit_of_30_days() -> Tx {
     commit(tx)
 }
 
-/// A day in milliseconds.
+/// One day, in milliseconds.
 const DAY: u64 = 86_400_000;
 
 #[test]
@@ -332,7 +332,7 @@ fn the_next_policy_is_shown_until_it_is_in_force() {
     assert_eq!(shown(FROM.1), json!({"proposalIds": [], "policy": {HOST_DATA: ["aa"]}}));
 }
 
-/// The rules judge the date of the request, which a party could set back.
+/// The constitution checks the request's date, which a party could backdate.
 #[test]
 fn an_early_date_does_not_bring_the_earlier_policy_back() {
     let mut tx = with_next(&json!({HOST_DATA: ["aa"]}));

@@ -1,4 +1,5 @@
-//! Verification of release records by auditors: whether the service could write a record on the state before its transaction.
+//! Auditing of key release records: checks that the service was allowed to write a record, given the state before the
+//! record's transaction.
 
 use attestation::{Claims, EvidenceKind, policy::explain};
 use handler::Result;
@@ -17,17 +18,19 @@ use crate::{
     uptime::Instant,
 };
 
-/// Claims that are missing only if the evidence has no UVM endorsement. Other missing claims can come from statements beside it.
+/// Claims that are missing only if the evidence has no UVM endorsement. Any other missing claim could have come from a
+/// signed statement sent with the evidence.
 const ENDORSEMENT: [&str; 3] = ["uvm_endorsements-did", "uvm_endorsements-feed", "uvm_endorsements-svn"];
 
-/// Compares a record of [`crate::RELEASES`] with the state that it was written on: there was consent, and the policy that the
-/// clean room met had that version. Returns a description of the first difference.
+/// Checks a [`crate::RELEASES`] record against the state on which it was written: consent must have been in place, and
+/// the policy that the clean room met must have had the recorded version. Returns a description of the first
+/// inconsistency.
 ///
-/// For consent to the use of a document (`document-consent`), only the policy is compared. The budgets of the contract
-/// ([`crate::terms::BUDGETS`]) are written to `tx` as the service had to write them.
+/// For `document-consent` records, which report consent to use a document, only the policy is checked. The budget
+/// updates ([`crate::terms::BUDGETS`]) that the service should have made are written to `tx`.
 ///
 /// # Errors
-/// 500 if a record of consent or policies is invalid.
+/// 500 if a consent or policy record is invalid.
 pub fn inconsistency(tx: &mut Tx, contract: &str, record: &Value) -> Result<Option<String>> {
     let text = |name: &str| record.text(name).unwrap_or_default();
     let option = match text("kind") {
@@ -71,7 +74,7 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, record: &Value) -> Result<Opti
     policy_difference(tx, contract, record, clock)
 }
 
-/// Compares the policy in a record with those in force. Returns a description of the difference.
+/// Checks the policy specified in a record against the policies in force, and returns a description of any mismatch.
 ///
 /// # Errors
 /// 500 if a policy is invalid.
@@ -111,8 +114,8 @@ pub(crate) fn policy_difference(tx: &mut Tx, contract: &str, record: &Value, clo
     })
 }
 
-/// Returns the policy that a record names as it was in force, with the kind of evidence that it is for; `None` if there was no such
-/// version.
+/// Returns the kind of evidence and the claims of the policy version that a record specifies, or `None` if that version
+/// was not in force.
 ///
 /// # Errors
 /// 500 if a policy is invalid.
@@ -128,7 +131,7 @@ pub fn policy_of(
     }))
 }
 
-/// Returns the version of the policy that a record names, as `rules` interpret it.
+/// Returns the policy version that a record specifies, interpreted under `rules`.
 fn named_version(tx: &mut Tx, contract: &str, record: &Value, rules: MatchingRules) -> Result<Option<PolicyVersion>> {
     let text = |name: &str| record.text(name).unwrap_or_default();
     let (_, clock) = terms::recorded_time(record);
@@ -136,8 +139,9 @@ fn named_version(tx: &mut Tx, contract: &str, record: &Value, rules: MatchingRul
     Ok(current.into_iter().find(|one| one.id == text("policyVersion")))
 }
 
-/// Compares the claims of evidence with the policy that a record names. Returns the first claim that differs. Those that evidence alone
-/// does not have, from signed statements, nonces and dates, are in the record.
+/// Checks evidence claims against the policy that a record specifies, and returns the first unmet claim. Claims that
+/// cannot be derived from the evidence alone (those from signed statements, nonces and dates) are covered by the record
+/// instead.
 ///
 /// # Errors
 /// 500 if a policy is invalid.
@@ -147,7 +151,7 @@ pub fn unmet_claim(
     record: &Value,
     (kind, claims): (&EvidenceKind, &Claims),
 ) -> Result<Option<String>> {
-    // Another version is a contradiction of its own.
+    // A policy version mismatch is reported as a separate inconsistency.
     let Some(matched) = named_version(tx, contract, record, MatchingRules::of_record(record))? else {
         return Ok(None);
     };
@@ -174,8 +178,8 @@ pub fn is_under_earlier_rules(record: &Value) -> bool {
     MatchingRules::of_record(record) == MatchingRules::AsWritten
 }
 
-/// Describes what the current rules require beyond the rules under which a record was written. Requirements that the claims of the
-/// clean room's evidence are known to meet are left out. `None` if nothing remains.
+/// Describes what the current matching rules require in addition to the rules under which a record was written.
+/// Requirements that the clean room's claims are known to meet are omitted. Returns `None` if nothing remains.
 ///
 /// # Errors
 /// 500 if a policy is invalid.

@@ -1,4 +1,4 @@
-//! The history of the releases of a contract.
+//! The endpoint that lists a contract's key release history.
 
 use handler::{Caller, Described, Input, Output};
 use kv::Tx;
@@ -11,8 +11,8 @@ use crate::{
     records::RELEASES,
 };
 
-/// `GET /app/contracts/{contractId}/releases?from_seqno=&to_seqno=&max_seqno_per_page=`, for members and users: the
-/// release records of a contract, oldest first, each with its transaction.
+/// `GET /app/contracts/{contractId}/releases?from_seqno=&to_seqno=&max_seqno_per_page=`: lists a contract's key release
+/// records, oldest first, each with its transaction. Available to members and users.
 pub const HISTORY: HistoryEndpoint = HistoryEndpoint {
     location,
     respond,
@@ -75,10 +75,10 @@ fn location(input: &Input) -> (String, Vec<u8>) {
     (RELEASES.to_owned(), input.param("contractId").into())
 }
 
-/// Returns a page of release records.
+/// Returns a page of key release records.
 ///
 /// # Errors
-/// As [`authorise`]; 400 `InvalidQueryParameterValue` that names the parameter; an error of the ledger.
+/// Any error from [`authorise`]; 400 `InvalidQueryParameterValue`, identifying the parameter; a ledger error.
 fn respond(tx: &mut Tx, caller: &Caller, input: &Input, writes: &dyn WriteHistory) -> Result<Output, HistoryError> {
     authorise(tx, caller)?;
     let path = format!("/app/contracts/{}/releases", encode(input.param("contractId")));

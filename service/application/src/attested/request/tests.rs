@@ -1,4 +1,4 @@
-//! Requests with missing, invalid, repeated and fresh evidence.
+//! Tests for requests with missing, invalid, reused and fresh evidence.
 
 use std::sync::Arc;
 
@@ -136,11 +136,11 @@ fn d08_a_request_is_signed_with_the_key_that_is_bound() {
     let mut two = signed.clone();
     two["sign"] = other.signed_request("{}")["sign"].clone();
     assert_eq!(refusal(&two), (400, "ReportDataMismatch"));
-    // Keys are compared, not their encodings.
+    // The same key in a different encoding is accepted.
     let mut rewritten = signed;
     rewritten["sign"]["publicKey"] = STANDARD.encode(format!("{}\n", clean_room.public)).into();
     assert_eq!(verify(&Caller::anonymous(), &rewritten.to_string()), Ok(()));
-    // The only key of a request must be the bound one.
+    // A request is rejected if it is signed with a key that the evidence does not bind.
     let mut only = other.signed_request("{}");
     only["attestation"] = clean_room.attestation.clone();
     only["platform"] = clean_room.platform.into();
@@ -181,7 +181,7 @@ fn evidence_is_verified_once_for_all_requests() {
     ask(&mut tx, &body, Some(Ok(proven))).unwrap();
     ask(&mut tx, &body, None).unwrap();
 
-    // All other checks are made again.
+    // The other checks still run for cached evidence.
     let mut other_key = body.clone();
     other_key["encrypt"]["publicKey"] = STANDARD.encode("another key").into();
     assert_eq!(

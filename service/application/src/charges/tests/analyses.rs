@@ -1,4 +1,4 @@
-//! Analyses that the owners of budgets have approved.
+//! Tests for analyses approved by budget owners.
 
 use super::*;
 use crate::{
@@ -16,7 +16,7 @@ fn nobody_spends_the_budget_of_another_by_naming_only_itself() {
     let why = run(&mut tx).unwrap_err();
     assert_eq!((why.status, why.code), (403, "OwnerNotAsked"));
     assert!(why.message.contains("m[other]"), "{why}");
-    // It was accepted without the vote of an approver who had left, and came back.
+    // The analysis was accepted without the vote of an approver who had left and has since rejoined.
     approve(&mut tx, "a", &["active", OTHER], &["active"]);
     assert_eq!(refused(run(&mut tx)), (403, "OwnerNotAsked"));
     set_budgets(&mut tx, &owners(Value::Null));

@@ -1,22 +1,22 @@
-//! Budgets over the years: contracts that are renewed, and services that are recovered.
+//! Tests for budgets across contract renewals and disaster recoveries.
 
 use proptest::prelude::*;
 
 use super::*;
 use crate::terms::{CONFIRMATIONS, RECOVERIES};
 
-/// What happens to a service with one budget.
+/// An event in the generated history of a service with one budget.
 #[derive(Debug, Clone)]
 enum Step {
     /// A clean room charges an amount under one of a few request ids.
     Charge { amount: u64, request: u8 },
-    /// The service ends before it commits a charge.
+    /// The service stops before it commits a charge.
     Lost { amount: u64 },
-    /// The parties agree to more.
+    /// The parties agree to increase the budget.
     Raise { by: u64 },
-    /// The parties replace the contract by another one.
+    /// The parties replace the contract with a new contract.
     Renew,
-    /// The service is recovered, and loses its last transactions.
+    /// The service goes through disaster recovery and loses its last `lost` transactions.
     Recovery { lost: usize },
     /// A party signs the recovered state.
     Confirm { party: bool },
@@ -36,7 +36,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A proposal can be open while charges are lost by a recovery, and be accepted after it.
+/// A renewal proposal can be open during a recovery that loses charges, and be accepted afterwards.
 #[test]
 fn a_contract_that_is_renewed_after_a_recovery_waits_for_the_parties() {
     let mut tx = with_budgets(&json!([{"name": "privacy", "most": 1000}]));
@@ -57,8 +57,9 @@ fn a_contract_that_is_renewed_after_a_recovery_waits_for_the_parties() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
-    /// A charge that was undone by a recovery is lost from the sum. So nothing is charged until both parties have signed the
-    /// recovered state, which their clients do only if nothing that they have seen is missing.
+    /// A recovery can roll back charges and so lower the recorded total. Nothing is therefore charged until both
+    /// parties have signed the recovered state, which their clients do only if it contains everything that they have
+    /// seen.
     #[test]
     fn no_history_exceeds_a_budget(steps in proptest::collection::vec(step(), 1..24)) {
         let mut most = 3000;
@@ -68,7 +69,7 @@ proptest! {
         let mut recoveries = 0;
         let mut created = String::new();
         let mut confirmed = [true; 2];
-        // The states that a recovery can return to, with the sum of the charges so far.
+        // The states that a recovery can roll back to, each with the total charged up to that point.
         let mut states = vec![(tx.base().clone(), 0, most, renewals)];
         for step in steps {
             let spent = states.last().unwrap().1;

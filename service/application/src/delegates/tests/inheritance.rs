@@ -1,4 +1,4 @@
-//! Delegates under the voted policy (D54, D55), and the audit of their releases.
+//! Tests for how delegates inherit from the voted policy (D54, D55), and for auditing their key releases.
 
 use attestation::{Claims, Trail, Verifier};
 
@@ -24,7 +24,7 @@ fn claims_of(room: &CleanRoom) -> Claims {
     proven.unwrap().claims
 }
 
-/// Returns the release record, or the error code.
+/// Requests the secret `x_s` and returns the key release record, or the error code.
 fn ask(tx: &mut Tx, room: &CleanRoom) -> Result<Value, &'static str> {
     tx.put("secrets-c", "x_s", r#"{"value":"v"}"#);
     let input = Input {
@@ -38,7 +38,8 @@ fn ask(tx: &mut Tx, room: &CleanRoom) -> Result<Value, &'static str> {
     Ok(serde_json::from_slice(&tx.get(RELEASES, b"c").unwrap()).unwrap())
 }
 
-/// Stores the delegate `secrets/x_s` without the checks of the route, as an earlier version could.
+/// Stores the delegate `secrets/x_s` directly, bypassing the endpoint's checks, to simulate a record from an older
+/// version of cgs.
 fn store(tx: &mut Tx, claims: &Value, delegator: &Value) {
     let row = json!({"delegateType": "secrets", "delegateId": "x_s", "claims": claims, "vouchers": [delegator]});
     let key = records::composite_key("secrets", "x_s");
@@ -53,7 +54,8 @@ fn inactive(tx: &mut Tx) -> Value {
     body(&list_delegates(tx, &member("accepted"), &input).unwrap())["inactive"].take()
 }
 
-/// Returns a contract whose voted containers are not the test container, which a virtual machine has made a delegate.
+/// Sets up a contract whose voted policy excludes the test container, but in which a confidential VM has made that
+/// container a delegate.
 fn with_delegated_container() -> Tx {
     let mut tx = with_policy();
     tx.put(POLICY, HOST_DATA, r#"["aa"]"#);

@@ -67,7 +67,7 @@ fn only_parties_remove_a_draft_that_has_some() {
     delete(&mut tx, "active", "").unwrap();
 }
 
-/// Otherwise another contract of the same id, with other parties, would have them.
+/// Otherwise a later contract with the same ID and different parties would inherit the secrets and documents.
 #[test]
 fn a_contract_with_secrets_or_documents_stays() {
     for (table, named) in [
@@ -106,7 +106,7 @@ fn chosen_drafts_of_documents_go_with_their_contract_or_stay_with_it() {
     let mut tx = commit(tx);
     let rest: Vec<_> = tx.entries("public:documents").into_iter().map(|(id, _)| id).collect();
     assert_eq!(rest, [b"note-3".as_slice()]);
-    // Something else keeps the contract, so nothing goes.
+    // Another document blocks the contract's deletion, so nothing is deleted.
     for (table, id) in [("public:documents", "annex"), (MEMBER_DOCUMENT.accepted, "note-1")] {
         let mut tx = with_contract();
         documents(&mut tx);

@@ -1,4 +1,4 @@
-//! Questions and answers after consent to their analysis or to one of their tables was withdrawn.
+//! Tests for questions and answers after consent to the analysis or to one of its tables is withdrawn.
 
 use serde_json::Value;
 
@@ -11,7 +11,7 @@ use crate::{
 const DISABLED: &str = "UserDocumentRuntimeOptionDisabled";
 
 impl World {
-    /// Adds the table `name` with its key.
+    /// Adds the data table `name` and stores its key.
     fn add_table(&mut self, name: &str, owner: &str) {
         let record = json!({
             "contractId": "c", "data": {"table": {"data": format!("owner/{name}")}},
@@ -22,7 +22,8 @@ impl World {
         self.set(owner, name, true);
     }
 
-    /// Gives or withdraws consent to the document `item`, or stores or deletes the key of the table `item`.
+    /// If `item` is a document, grants or withdraws consent to it. Otherwise stores or deletes the key of the table
+    /// `item`.
     fn set(&mut self, owner: &str, item: &str, is_granted: bool) {
         let params = [
             ("contractId", "c"),
@@ -45,7 +46,7 @@ impl World {
         self.tx = commit(self.tx.clone());
     }
 
-    /// Asks, begins and answers a question.
+    /// Asks, starts and answers a question.
     fn complete(&mut self, id: &str) {
         self.ask(id, 60).unwrap();
         self.begin(id).unwrap();

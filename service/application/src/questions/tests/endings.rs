@@ -1,4 +1,5 @@
-//! Who may ask and until when, and what happens to open questions when somebody leaves, withdraws or has forgotten something.
+//! Tests for who may ask questions and until when, and for what happens to open questions when a member leaves, consent
+//! is withdrawn or the terms are incomplete.
 
 use serde_json::Value;
 
@@ -40,7 +41,7 @@ fn an_analysis_ends_for_open_questions_too() {
     world.now += 60_000;
     assert_eq!(refused(world.ask("s", 60)), (403, "AnalysisEnded"));
     assert_eq!(refused(world.begin("q")), (403, "AnalysisEnded"));
-    // What was charged before is answered.
+    // A question that was charged before the expiry can still be answered.
     world.begin("r").unwrap();
     world.send(answer, "r", &content("1")).unwrap();
 }
@@ -69,7 +70,7 @@ fn nothing_is_begun_or_answered_without_consent() {
     world.send(answer, "r", &content("1")).unwrap();
 }
 
-/// A party whose key was stolen goes on under another id. What the thief has asked is not begun.
+/// A party whose key was stolen continues under a new ID. Questions that the attacker asked must not be started.
 #[test]
 fn a_question_of_a_replaced_member_is_not_begun() {
     let mut world = World::new();
@@ -102,7 +103,7 @@ fn nothing_is_charged_for_an_answer_that_nobody_could_approve() {
     assert_eq!(refused(world.ask("r", 60)), (403, "ResultTermsMissing"));
 }
 
-/// The clock of a node was years ahead, and was corrected.
+/// Simulates a node clock that was far ahead and has since been corrected.
 #[test]
 fn a_question_ends_although_it_was_asked_in_the_future() {
     let mut world = World::new();

@@ -103,7 +103,8 @@ fn terms_without_a_necessary_approval_release_nothing() {
     assert_eq!(refused(world.announce_as("weights")), (403, "ResultTermsMissing"));
 }
 
-/// A recipient with the whole state, and so with all recovery shares and the ledger, one approval short.
+/// Models a recipient that is one approval short but can read the entire state, as it could with the ledger and all
+/// recovery shares.
 #[test]
 fn the_stored_state_does_not_open_the_key_before_the_last_approval() {
     let mut world = World::new();

@@ -204,7 +204,7 @@ fn an_audit_names_a_forged_approval() {
     assert!(fault(&mut world, &approved).contains("changes that this decision does not explain"));
 }
 
-/// Two parties both review results, and both receive them.
+/// Covers two parties that are each both a reviewer and a recipient.
 #[test]
 fn d44_the_terms_name_who_looks_first() {
     let mut world = World::new();
@@ -212,7 +212,7 @@ fn d44_the_terms_name_who_looks_first() {
     let recipients = both.each_ref().map(|id| json!({"id": id, "idType": "member"}));
     let mut results = json!({"reviewers": both, "needs": 2, "recipients": recipients});
     let hospital = member(&world.hospital.id);
-    // An earlier version has accepted these terms.
+    // Simulates terms that an older version of cgs accepted.
     world.agree(&results);
     world.announce();
     let (share, none) = world.share(|world| &world.hospital);

@@ -1,4 +1,5 @@
-//! Steps that start on the same state. The first to commit wins: the other one runs again on the state after it.
+//! Tests for concurrent result steps that start from the same state. The first to commit wins, and the other is rerun
+//! on the resulting state.
 
 use super::*;
 use crate::{
@@ -6,7 +7,7 @@ use crate::{
     testing::{input, refused},
 };
 
-/// Runs a step on a copy of the state, as a concurrent request.
+/// Runs a step in a separate transaction on the current state, as a concurrent request would.
 fn concurrent(world: &World, step: impl FnOnce(&mut Tx)) -> Tx {
     let mut tx = Tx::new(world.tx.base().clone());
     step(&mut tx);
@@ -26,7 +27,7 @@ fn withdraw(tx: &mut Tx, id: &str) {
     .unwrap();
 }
 
-/// Returns whether the second transaction is in conflict with the first one, and so runs again.
+/// Returns whether `second` conflicts with `first` and would therefore be rerun.
 fn conflicts(first: Tx, second: Tx) -> bool {
     second.into_parts().0.check(commit(first).base()).is_err()
 }
