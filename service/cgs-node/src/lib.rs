@@ -27,20 +27,21 @@ pub enum CommandError {
     Io(#[from] std::io::Error),
 }
 
-/// This very program, even if its file was replaced or deleted since the start.
+/// Path to the running executable, which stays valid even if its file has been replaced or deleted since startup.
 pub const THIS_PROGRAM: &str = "/proc/self/exe";
 
-/// The only argument of a process that runs scripts.
+/// The sole argument that starts `cgs` as a script host process.
 const SCRIPT_HOST: &str = "script-host";
 
-/// Returns the options for scripts that run in processes of this program.
+/// Returns the options for a pool of script host processes that run this executable.
 pub fn script_hosts() -> sandbox::PoolOptions {
     sandbox::PoolOptions::new(THIS_PROGRAM, [SCRIPT_HOST.into()])
 }
 
 /// Serves scripts if this process was started as a script host. Returns `None` for every other command line.
 pub fn run_if_script_host() -> Option<ExitCode> {
-    // A node starts this for each ballot with a script of its own. To define the commands takes longer than most scripts.
+    // A node starts a script host for each ballot that has a custom script. Handle that before defining the CLI's
+    // commands, which takes longer than running most scripts.
     std::env::args_os()
         .skip(1)
         .eq([SCRIPT_HOST])
@@ -100,7 +101,7 @@ pub fn run(args: &RunArgs) -> Result {
     };
     logging::start(format, logging::from_environment());
     match node::run(config, THIS_PROGRAM.into()) {
-        // Success, so that no service manager starts it again.
+        // Exit successfully, so that a service manager does not restart a removed node.
         Err(NodeError::Removed { why }) => {
             tracing::info!("{why}");
             Ok(())
@@ -109,7 +110,6 @@ pub fn run(args: &RunArgs) -> Result {
     }
 }
 
-/// Reads a configuration.
 fn load(file: &Path) -> Result<Config> {
     Config::load(file).map_err(|error| match error {
         ConfigError::Read { why, .. } if why.kind() == ErrorKind::NotFound => CommandError::Node(format!(
