@@ -1,4 +1,4 @@
-//! The `api-version` parameter of requests to `/gov`.
+//! The `api-version` query parameter of `/gov` requests.
 
 use handler::{ApiError, Query};
 
@@ -6,20 +6,20 @@ const NAMES: [(&str, ApiVersion); 2] = [
     ("2023-06-01-preview", ApiVersion::Preview),
     ("2024-07-01", ApiVersion::V1),
 ];
-/// The name of the newest version, which also answers requests that name none.
+/// Alias for the newest API version, which is also the default when a request specifies no version.
 pub const LATEST: &str = "latest";
 
 /// Versions of the governance API, oldest first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ApiVersion {
-    /// `2023-06-01-preview`, without `javascript-app` and `javascript-modules`.
+    /// `2023-06-01-preview`, which lacks the `javascript-app` and `javascript-modules` endpoints.
     Preview,
     /// `2024-07-01`
     V1,
 }
 
 impl ApiVersion {
-    /// Returns the names of this and all later versions.
+    /// Returns the names of this version and all later versions.
     pub fn and_later(self) -> impl Iterator<Item = &'static str> {
         NAMES
             .into_iter()
@@ -28,11 +28,11 @@ impl ApiVersion {
     }
 }
 
-/// Returns the version of a request: the newest one if it names none or [`LATEST`]. `oldest` is the first version with
-/// the endpoint.
+/// Returns the API version that a request asks for, or the newest version if the request specifies none or [`LATEST`].
+/// `oldest` is the first version that has the endpoint.
 ///
 /// # Errors
-/// 400 `UnsupportedApiVersionValue`, with the supported versions.
+/// Returns 400 `UnsupportedApiVersionValue`, listing the supported versions.
 pub fn check(query: &Query, oldest: ApiVersion) -> Result<ApiVersion, ApiError> {
     let asked = query.get("api-version").unwrap_or(LATEST);
     if asked == LATEST {

@@ -1,4 +1,5 @@
-//! Interface between decisions and the node that runs them: its secrets and clock, certificates, and actions after the commit.
+//! The interface between governance decisions and the node that executes them: the node's secrets, clock and
+//! certificate issuer, and the actions that it performs after a commit.
 
 use crypto::{
     AesKey, Certificate, Curve, SigningKey,
@@ -13,26 +14,28 @@ use crate::{
     service::{self, DEFAULT_MAXIMUM_VALIDITY_DAYS},
 };
 
-/// Secrets, keys, random bytes and the clock of the node, needed for decisions.
+/// The secrets, keys, randomness and clock that a node supplies to governance decisions.
 #[derive(Clone, Copy)]
 pub struct ServiceContext<'a> {
-    /// The current ledger secret. Recovery shares unwrap it, unless the transaction has a rekey.
+    /// The current ledger secret. Recovery shares protect this secret unless the transaction rekeys the ledger.
     pub ledger_secret: &'a Secret,
-    /// The secret that a rekey introduces: never used before, and already stored by the node.
+    /// The new ledger secret to use if the transaction rekeys the ledger. It must be previously unused and already
+    /// stored by the node.
     pub next_secret: &'a AesKey,
-    /// Random bytes for the recovery shares of one transaction; never to be reused for another.
+    /// Random seed for the recovery shares issued in this transaction. It must never be reused in another transaction.
     pub share_seed: &'a [u8; 32],
-    /// The service identity's endorsement of itself, as JSON, for `previous_service_identity_endorsement` when the
+    /// The service identity's self-endorsement as JSON, written to `previous_service_identity_endorsement` when the
     /// service opens.
     pub identity_endorsement: &'a [u8],
-    /// Issues the certificates that `apply` requests. A proposal preview must use a key other than the service's, so
-    /// that no valid certificate exists without a vote.
+    /// Issues the certificates that the constitution's `apply` requests. A proposal preview must not use the service
+    /// key, so that no valid certificate can exist without a vote.
     pub issuer: &'a dyn Issuer,
-    /// The node's clock, in seconds since 1970. Only decisions that wait depend on it, and they record it.
+    /// The node's current time, in Unix seconds. Only decisions that involve a waiting time depend on it, and they
+    /// record the value.
     pub now: i64,
 }
 
-/// An action of the node after the transaction is committed.
+/// An action that the node performs after the transaction commits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum NodeEffect {
@@ -40,34 +43,35 @@ pub enum NodeEffect {
     ChunkLedger,
     /// Write a snapshot.
     Snapshot,
-    /// Encrypt with this secret from the next transaction on.
+    /// Encrypt the ledger with this secret, starting with the next transaction.
     Rekey(AesKey),
 }
 
-/// Issues certificates with the service's key, which only nodes have. Certificates contain random values (D39).
+/// Issues certificates with the service key, which only nodes hold. The certificates contain random values (D39).
 pub trait Issuer: Send + Sync {
-    /// Issues a certificate for a PEM signing request. `service` is the service's current certificate.
+    /// Issues a certificate for a PEM signing request. `service` is the current service certificate.
     ///
     /// # Errors
-    /// The request is not signed with its own key, or `service` is for another key.
+    /// Fails if the request is not signed with its own key, or if `service` certifies a key other than the issuer's.
     fn endorse(&self, request: &str, validity: Validity, service: &Certificate) -> crypto::Result<Certificate>;
 
-    /// Issues a new service certificate with the key and subject of `service`.
+    /// Issues a new service certificate with the same key and subject as `service`.
     ///
     /// # Errors
-    /// `service` is for another key.
+    /// Fails if `service` certifies a key other than the issuer's.
     fn renew(&self, service: &Certificate, validity: Validity) -> crypto::Result<Certificate>;
 }
 
-/// Issues certificates where the service's key is not at hand, or must not be used. They are for the keys and names that are asked
-/// for, as the checks of their records want it, but signed with a temporary key, so no client accepts them.
+/// An issuer for cases in which the service key is unavailable or must not be used. Its certificates contain the
+/// requested keys and names, so they pass record validation. They are signed with a temporary key, so no client accepts
+/// them.
 pub struct StandIn(SigningKey);
 
 impl StandIn {
-    /// Creates an issuer with a new key.
+    /// Creates an issuer with a new temporary key.
     ///
     /// # Errors
-    /// The key cannot be generated.
+    /// Fails if key generation fails.
     pub fn new() -> crypto::Result<Self> {
         SigningKey::generate(Curve::P384).map(Self)
     }
@@ -92,8 +96,8 @@ impl Issuer for StandIn {
     }
 }
 
-/// Issues a certificate (PEM) requested by `apply`. Checks the service's configuration again, although the constitution
-/// has checked it, because the script host is untrusted.
+/// Issues a PEM certificate that the constitution's `apply` requested. The constitution has already checked the request
+/// against the service configuration, but the check is repeated here because the script host is untrusted.
 pub(crate) fn issue_certificate(tx: &mut Tx, wanted: &CertificateRequest, issuer: &dyn Issuer) -> Result<String> {
     let service = service::record(tx)?.cert;
     let service = Certificate::from_pem(&service).map_err(failed)?;

@@ -1,4 +1,4 @@
-//! Carries out the service actions that `apply` requests.
+//! Executes the service actions that the constitution's `apply` requests.
 
 use kv::{Tx, UNIT_KEY};
 use ledger::tables;
@@ -11,13 +11,14 @@ use crate::{
     stored::put_single,
 };
 
-/// Prefix of the private tables that hold the secrets of a contract: the id of a secret begins with that of its owner.
+/// Name prefix of the private tables that hold each contract's secrets. A secret's ID starts with its owner's ID.
 const SECRETS: &str = "secrets-";
 
-/// Carries out one effect.
+/// Executes one effect of an accepted proposal.
 ///
 /// # Errors
-/// The reason recorded with the failed proposal. All writes of its `apply` are dropped.
+/// The error is recorded as the reason why the proposal failed, and all writes from the proposal's `apply` are
+/// discarded.
 pub fn apply(tx: &mut Tx, effect: Effect, context: &ServiceContext<'_>) -> Result<Vec<NodeEffect>> {
     match effect {
         Effect::TransitionServiceToOpen { previous, next } => open_service(tx, previous.as_deref(), &next, context),
@@ -64,7 +65,7 @@ fn open_service(
 }
 
 fn write_opening(tx: &mut Tx, info: ServiceInfo, context: &ServiceContext<'_>) {
-    // A restart before the opening has already started the chain of ledger secrets (D31d).
+    // If the service restarted before it opened, the chain of ledger secrets already exists (D31d).
     if !tx.has(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET, &UNIT_KEY) {
         tx.put(
             tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET,
@@ -85,7 +86,7 @@ fn write_opening(tx: &mut Tx, info: ServiceInfo, context: &ServiceContext<'_>) {
     put_single(tx, tables::SERVICE_INFO, &opened);
 }
 
-/// Refreshes the shares of an open service. Before the opening there are none.
+/// Reissues the recovery shares of an open service. Does nothing before the service opens, because no shares exist yet.
 fn refresh_shares(tx: &mut Tx, context: &ServiceContext<'_>) -> Result {
     match service::status(tx)? {
         ServiceStatus::Open => recovery_shares::issue(tx, context),
@@ -97,7 +98,7 @@ fn refresh_shares(tx: &mut Tx, context: &ServiceContext<'_>) -> Result {
     }
 }
 
-/// Deletes what a member has stored for clean rooms, under all contracts.
+/// Deletes all secrets that a member has stored, across all contracts.
 fn delete_secrets(tx: &mut Tx, member_id: &str) {
     let of_contracts = tx
         .base()

@@ -1,7 +1,7 @@
-//! Authentication of signed governance requests: COSE_Sign1 messages (RFC 9052) of members, as in CCF.
+//! Authenticates signed governance requests, which are COSE_Sign1 messages (RFC 9052) signed by members, as in CCF.
 //!
-//! A message that cannot be decoded is answered 400 with the defect (D4); a decodable one that is not validly signed by
-//! a member is answered 401 with CCF's body.
+//! A message that cannot be decoded receives a 400 response that describes the defect (D4). A well-formed message
+//! without a valid member signature receives a 401 response with the same body as in CCF.
 
 mod framing;
 mod signed;
@@ -25,26 +25,27 @@ use framing::{ALG, CREATED_AT, Headers, KID, MSG_TYPE, PROPOSAL_ID, malformed, n
 pub use framing::{MAX_HEADER_BYTES, MAX_NESTING};
 pub use signed::{MAX_CREATED_AT, MessageType, Signed};
 
-/// The only content type of signed requests; parameters after it are not accepted.
+/// The only content type accepted for signed requests. Media type parameters are not allowed.
 pub const CONTENT_TYPE: &str = "application/cose";
 
-/// The signature algorithms: ES256, ES384 and ES512, and their names that include the curve (RFC 9864).
+/// COSE IDs of the accepted signature algorithms: ES256, ES384, ES512 and their fully specified equivalents, which
+/// include the curve (RFC 9864).
 const ALGORITHMS: [i64; 6] = [-7, -35, -36, -9, -51, -52];
 
-/// The members who may sign a request.
+/// Determines which members may sign a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Policy {
-    /// Only members whose status is Active; otherwise Accepted ones too.
+    /// If true, only Active members may sign. Otherwise, Accepted members may sign too.
     pub active_only: bool,
 }
 
 impl Policy {
-    /// Active members: proposals, ballots, withdrawals.
+    /// Allows only Active members. Used for proposals, ballots and withdrawals.
     pub const ACTIVE: Self = Self { active_only: true };
-    /// Members in any status: state digests.
+    /// Allows members with any status. Used for state digests.
     pub const ANY: Self = Self { active_only: false };
 
-    /// Returns the policy's name in error bodies.
+    /// Returns the policy name reported in error responses.
     #[must_use]
     pub fn name(self) -> &'static str {
         if self.active_only {
@@ -55,22 +56,23 @@ impl Policy {
     }
 }
 
-/// A request with a verified signature, which can be authenticated on any state without verifying it again.
+/// A request whose signature has been verified, so that it can be authenticated against any state without repeating the
+/// signature check.
 ///
-/// The message names its signer by the digest of a certificate (`kid`) and does not contain the certificate.
-/// [`Self::verify`] therefore takes it from a state, and [`Self::authenticate`] compares it with the one in the state
-/// at hand.
+/// The message identifies its signer by a certificate digest (`kid`) and does not contain the certificate.
+/// [`Self::verify`] therefore looks the certificate up in one state, and [`Self::authenticate`] checks that the state
+/// it is given still holds the same certificate.
 #[derive(Debug, Clone)]
 pub struct VerifiedEnvelope {
     signed: Signed,
     policy: Policy,
-    /// The signer as the message names it: a member id, or the fingerprint of a later certificate.
+    /// The key ID from the message: either a member ID or the fingerprint of a member's replacement certificate.
     kid: String,
-    /// The keys that the signature was verified with.
+    /// The signer's keys at the time the signature was verified.
     keys: SignerKeys,
 }
 
-/// The keys with which a member may sign a request, PEM.
+/// The PEM-encoded keys with which a member may sign a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct SignerKeys {
     certificate: String,
@@ -78,10 +80,10 @@ struct SignerKeys {
 }
 
 impl VerifiedEnvelope {
-    /// Parses a request and verifies its signature with the certificate that this state has for the signer.
+    /// Parses a request and verifies its signature against the signer's certificate in the state of `tx`.
     ///
     /// # Errors
-    /// As [`authenticate`].
+    /// See [`authenticate`].
     pub fn verify(
         tx: &mut Tx,
         body: &Bytes,
@@ -119,19 +121,19 @@ impl VerifiedEnvelope {
         })
     }
 
-    /// Returns the request as authenticated on the state given to [`Self::verify`].
+    /// Returns the request as authenticated against the state passed to [`Self::verify`].
     #[must_use]
     pub fn signed(&self) -> &Signed {
         &self.signed
     }
 
-    /// Checks on a state that the signer is a member in sufficient status. The result, and the records read, are those
-    /// of [`authenticate`] on that state; the signature is verified again only if the member's certificate was
-    /// replaced.
+    /// Checks that the signer is a member with the required status in the state of `tx`. The result and the records
+    /// read are the same as for [`authenticate`], but the signature is only verified again if the member's certificate
+    /// has been replaced.
     ///
     /// # Errors
-    /// 401 if the signer is no member, not in the right status, or has a certificate that the signature does not fit;
-    /// 500 if a record of the member is damaged.
+    /// Returns 401 if the signer is not a member, has the wrong status, or has a certificate that does not match the
+    /// signature. Returns 500 if one of the member's records is corrupt.
     pub fn authenticate(&self, tx: &mut Tx) -> Result<&Signed> {
         let Signed {
             member_id,
@@ -154,12 +156,14 @@ impl VerifiedEnvelope {
     }
 }
 
-/// Authenticates a signed request on one state. Use [`VerifiedEnvelope`] for a request that is handled on several
-/// states.
+/// Authenticates a signed request against a single state. Use [`VerifiedEnvelope`] if the request is handled against
+/// several states.
 ///
 /// # Errors
-/// 401 with the recorded details unless the request is signed by a member (in the right status, as the right type); 400
-/// for a message that cannot be decoded, lacks a header or is too large (D4); 500 if a record of the member is damaged.
+/// - 401, with the same details as recorded from CCF, unless the request has the expected type and is signed by a
+///   member with the required status.
+/// - 400 if the message cannot be decoded, lacks a header or is too large (D4).
+/// - 500 if one of the member's records is corrupt.
 pub fn authenticate(
     tx: &mut Tx,
     body: &Bytes,
@@ -170,7 +174,7 @@ pub fn authenticate(
     VerifiedEnvelope::verify(tx, body, content_type, policy, expected).map(|envelope| envelope.signed)
 }
 
-/// Builds the 401 for a signed request.
+/// Builds the 401 response for a signed request that fails authentication.
 #[must_use]
 pub fn unauthenticated(policy: Policy, message: String) -> ApiError {
     const CODE: &str = "InvalidAuthenticationInfo";
@@ -218,7 +222,8 @@ fn check_payload(payload: &[u8], expected: MessageType) -> Result {
     Err(ApiError::bad_request("InvalidInput", message))
 }
 
-/// Returns the keys of a member who may sign.
+/// Returns the keys with which a member may sign this message type, or a 401 error if `policy` does not allow the
+/// member to sign.
 fn signer_keys(tx: &mut Tx, member_id: &str, policy: Policy, msg_type: MessageType) -> Result<SignerKeys> {
     let Some(certificate) = stored::text(tx, tables::MEMBERS_CERTS, member_id.as_bytes()) else {
         return Err(unauthenticated(policy, "Signer is not a known member".into()));
@@ -235,8 +240,8 @@ fn signer_keys(tx: &mut Tx, member_id: &str, policy: Policy, msg_type: MessageTy
     Ok(SignerKeys { certificate, spare })
 }
 
-/// Verifies a message, and returns its payload and the key that signed it. The certificate's validity period is ignored, as in
-/// CCF.
+/// Verifies a message's signature, and returns the payload and the role of the key that signed it. As in CCF, the
+/// certificate's validity period is ignored.
 fn verify_signature<'a>(
     message: &'a Sign1,
     member_id: &str,
@@ -259,21 +264,21 @@ fn verify_signature<'a>(
         .ok_or_else(|| unauthenticated(policy, "Failed to validate COSE Sign1".into()))
 }
 
-// Critical parameters (`crit`, RFC 9052 section 3.1): a message names the parameters without which it must not be
-// processed.
+// Critical parameters (`crit`, RFC 9052 section 3.1) list the header parameters that a recipient must understand in
+// order to process the message.
 
-/// The label of `crit`.
+/// The COSE header label of `crit`.
 const CRIT: i64 = 2;
 
-/// The parameters whose meaning is known here.
+/// The header parameters that this implementation understands.
 const UNDERSTOOD: [&str; 6] = [ALG, KID, MSG_TYPE, CREATED_AT, PROPOSAL_ID, REASON];
 
-/// Checks that a new request names only critical parameters that are understood. Requests already in a ledger are not
-/// judged by this: earlier versions accepted them. A message that cannot be decoded passes, since
-/// [`authenticate`] names its defect.
+/// Checks that a new request marks only understood parameters as critical. This check does not apply to requests that
+/// are already in a ledger, because older versions accepted them. A message that cannot be decoded passes, because
+/// [`authenticate`] reports the defect.
 ///
 /// # Errors
-/// 400 for a parameter that is unknown or missing, and for a `crit` that is no list of labels or not protected.
+/// Returns 400 if a critical parameter is unknown or missing, or if `crit` is unprotected or not a list of labels.
 pub fn check_critical(message: &[u8]) -> Result {
     let Ok(Headers { protected, unprotected }) = framing::both(message) else {
         return Ok(());

@@ -1,78 +1,76 @@
 use handler::ApiError;
 use ledger::LedgerError;
 
-/// Result of an operation on the records of governance.
 pub type Result<T = (), E = GovernanceError> = std::result::Result<T, E>;
 
-/// Failure of an accepted proposal's effects, of creating a service, or of reading a record.
+/// An error from applying an accepted proposal's effects, creating a service or reading a record.
 ///
-/// Failed proposals record these texts (see [`Self::recorded_text`]), so they must not contain secrets.
+/// Failed proposals record these messages in the ledger (see [`Self::recorded_text`]), so the messages must not contain
+/// secrets.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum GovernanceError {
     /// A record is missing or invalid.
     #[error("invalid record in {table}: {why}")]
     Stored {
-        /// The table.
         table: &'static str,
-        /// The defect.
+        /// Description of what is wrong with the record.
         why: String,
     },
-    /// The identity in the proposal is not that of this service (CCF's text).
+    /// The next service identity in the proposal does not match this service's identity. The message matches CCF's.
     #[error(
         "Service identity mismatch: the next service identity in the transition_service_to_open proposal does not match \
          the current service identity:\nNext:\n{next}\nCurrent:\n{current}"
     )]
     NextIdentity {
-        /// The certificate in the proposal.
+        /// The service certificate given in the proposal.
         next: String,
-        /// The certificate of the service.
+        /// The current service certificate.
         current: String,
     },
-    /// A new service has no previous identity.
+    /// The proposal to open a new service specifies a previous identity, but a new service has none.
     #[error("a new service is opened without a previous_service_identity: leave it out")]
     PreviousIdentity,
-    /// The opening of a recovered service names only one identity (CCF's text).
+    /// The proposal to open a recovered service does not specify both the previous and the next identity. The message
+    /// matches CCF's.
     #[error(
         "Recovery with service certificates requires both, a previous service identity written to the KV during recovery \
          genesis and a transition_service_to_open proposal that contains previous and next service certificates"
     )]
     BothIdentities,
-    /// The identity in the proposal is not that of the ledger being recovered (CCF's text).
+    /// The previous identity in the proposal does not match the ledger being recovered. The message matches CCF's.
     #[error("Previous service identity does not match.\nActual:\n{earlier}\nIn proposal:\n{proposed}")]
     EarlierIdentity {
-        /// The certificate of the earlier service.
+        /// The previous service certificate, as recorded in the ledger.
         earlier: String,
-        /// The certificate in the proposal.
+        /// The previous service certificate given in the proposal.
         proposed: String,
     },
     /// The operation is not allowed in the service's current status.
     #[error("the service is {status}: {why}")]
     Status {
-        /// The service's status.
         status: String,
-        /// The refused operation.
+        /// Explains which operation is not allowed in this status.
         why: &'static str,
     },
-    /// An effect that this version does not support.
+    /// The proposal requests an effect that this version of cgs does not support.
     #[error("{0} is not available in this version")]
     NotAvailable(&'static str),
-    /// Invalid signing keys of a token issuer.
+    /// A token issuer's signing keys are invalid.
     #[error("the keys of issuer {issuer} cannot be set: {why}")]
     Jwks {
-        /// The issuer.
         issuer: String,
-        /// The invalid member of the JWK set, and its defect.
+        /// Identifies the invalid field of the JWK set and describes the problem.
         why: String,
     },
-    /// The requested validity of a certificate exceeds the service's configuration.
+    /// The requested certificate validity exceeds the maximum in the service configuration.
     #[error("a certificate of {of} may be valid for at most {most} days, not for {days}")]
     Validity {
         /// The certificate's subject: a node or the service.
         of: &'static str,
-        /// Requested days.
+        /// Requested validity, in days.
         days: u32,
-        /// Maximum number of days.
+        /// Maximum allowed validity, in days.
         most: u64,
     },
     /// A certificate cannot be issued.
@@ -87,20 +85,21 @@ pub enum GovernanceError {
     /// The service cannot be recovered from its ledger.
     #[error("cannot recover the service: {0}")]
     Recovery(String),
-    /// Invalid or contradictory settings of a new service.
+    /// The settings for a new service are invalid or contradictory.
     #[error("cannot create the service: {0}")]
     Genesis(String),
 }
 
 impl GovernanceError {
-    /// An error about a record of `table`.
+    /// Creates an error for a missing or invalid record in `table`.
     pub(crate) fn stored(table: &'static str, why: impl ToString) -> Self {
         let why = why.to_string();
         Self::Stored { table, why }
     }
 
-    /// Returns the text that a failed proposal records. An audit recomputes decisions and compares the records, so
-    /// these texts, which are those of [`Display`](std::fmt::Display) for all other variants, must never change.
+    /// Returns the error message that a failed proposal records in the ledger. For every variant except `Stored`, this
+    /// is the [`Display`](std::fmt::Display) output. These messages must never change, because an audit replays
+    /// decisions and compares the resulting records.
     pub(crate) fn recorded_text(&self) -> String {
         match self {
             Self::Stored { table, why } => format!("{table} does not hold what it must: {why}"),
@@ -110,8 +109,8 @@ impl GovernanceError {
 }
 
 impl From<GovernanceError> for ApiError {
-    /// An invalid record is a fault of the service, and so is every other error that is not recorded as the failure of
-    /// a proposal.
+    /// Converts to an internal server error. An invalid record is the service's fault, as is any other error that is
+    /// not recorded as a proposal failure.
     fn from(error: GovernanceError) -> Self {
         Self::internal(error.to_string())
     }

@@ -1,4 +1,4 @@
-//! The first transaction of a service, as in CCF.
+//! Builds the genesis transaction, the first transaction of a service, as in CCF.
 
 use std::collections::BTreeSet;
 
@@ -15,88 +15,85 @@ use crate::{
     stored::sorted_text,
 };
 
-/// An initial member.
+/// An initial member of the consortium.
 #[derive(Debug, Clone)]
 pub struct GenesisMember {
-    /// Certificate, PEM. Its digest is the member's id.
+    /// The member's PEM certificate, whose digest is the member ID.
     pub certificate: String,
-    /// RSA key for the encryption of recovery shares, PEM.
+    /// PEM-encoded RSA public key for encrypting the member's recovery share.
     pub encryption_public_key: Option<String>,
-    /// Data attached to the member.
+    /// Arbitrary data attached to the member.
     pub data: Option<Value>,
-    /// Role in a recovery. Default: participant for members with an encryption key.
+    /// The member's recovery role. Defaults to participant if the member has an encryption key.
     pub recovery_role: Option<RecoveryRole>,
 }
 
-/// The first node, and the join policy for further ones.
+/// The first node, and the join policy for additional nodes.
 #[derive(Debug, Clone)]
 pub struct GenesisNode {
-    /// SHA-256 of the node's public key, hex.
+    /// Hex-encoded SHA-256 of the node's public key.
     pub id: String,
-    /// The record for `nodes.info`, with status Trusted.
+    /// The node's record for `nodes.info`, with status Trusted.
     pub info: Value,
-    /// Certificate issued to the node by the service, PEM.
+    /// The PEM certificate that the service issued to the node.
     pub endorsed_certificate: String,
-    /// Entries of the join policy: table (one of `nodes.virtual.*`, `nodes.snp.*`), key, value.
+    /// Join policy entries as (table, key, value), where the table is one of `nodes.virtual.*` or `nodes.snp.*`.
     pub join_policy: Vec<(&'static str, Vec<u8>, Vec<u8>)>,
 }
 
-/// Procedure for a restart of the service (D31).
+/// Determines who must confirm a restart of the service (D31).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ResumeMode {
-    /// Automatic.
+    /// The service resumes automatically.
     Auto,
-    /// With signatures of members' agents.
+    /// The service resumes once member agents have signed a confirmation of the restart.
     Witnessed,
-    /// Only by a recovery.
+    /// The service can resume only through disaster recovery.
     Recovery,
 }
 
-/// Identity of the application (D2).
+/// Identifies the application that the service runs (D2).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Application {
-    /// Name.
     pub name: String,
-    /// Version.
     pub version: String,
-    /// Digest of the build, hex; empty if unknown.
+    /// Hex-encoded build digest, or empty if unknown.
     pub build_digest: String,
     /// Measurement of the first node.
     pub node_measurement: String,
 }
 
-/// Contents of the first transaction.
+/// The inputs from which a service's first transaction is built.
 #[derive(Debug, Clone)]
 pub struct GenesisInput {
-    /// Text of the constitution, stored unchanged.
+    /// Source code of the constitution, stored unchanged.
     pub constitution: String,
     /// Initial members, in any order.
     pub members: Vec<GenesisMember>,
-    /// The first node.
     pub node: GenesisNode,
-    /// Configuration. A recovery threshold of 0 means the number of participants; it then follows the number of holders.
+    /// The service configuration. A recovery threshold of 0 is replaced by the number of recovery participants, and
+    /// then tracks the number of share holders.
     pub configuration: ServiceConfiguration,
-    /// The certificate of the service, PEM.
+    /// The service certificate, in PEM.
     pub service_certificate: String,
-    /// The id of this transaction.
+    /// The ID of the genesis transaction.
     pub tx_id: TxId,
-    /// Data attached by the operator.
+    /// Arbitrary data that the operator attaches to the service.
     pub service_data: Option<Value>,
-    /// Procedure for a restart.
+    /// Determines who must confirm a restart of the service.
     pub resume: ResumeMode,
-    /// Whether strangers are told only what they need to judge and verify the service.
+    /// Whether unauthenticated callers can read only the information that they need to assess and verify the service.
     pub is_for_members_only: bool,
-    /// Identity of the application.
     pub application: Application,
 }
 
-/// Builds the writes of the first transaction.
+/// Builds the write set of a service's first transaction.
 ///
 /// # Errors
-/// [`GovernanceError::Genesis`] for an invalid certificate or key, a duplicate member, a recovery role without a key,
-/// or an unreachable recovery threshold.
+/// Returns [`GovernanceError::Genesis`] for an invalid certificate or key, a duplicate member, a recovery role without
+/// an encryption key, or an unreachable recovery threshold.
 pub fn genesis(input: &GenesisInput) -> Result<WriteSet> {
     let mut writes = WriteSet::default();
     put_single(&mut writes, tables::CONSTITUTION, &json!(input.constitution));
@@ -174,7 +171,7 @@ fn put_node(writes: &mut WriteSet, node: &GenesisNode) {
     }
 }
 
-/// Returns the configuration with a valid recovery threshold.
+/// Returns the service configuration after validating its recovery threshold and resolving a threshold of 0.
 fn configuration(input: &GenesisInput) -> Result<ServiceConfiguration> {
     let count = |wanted: RecoveryRole| input.members.iter().filter(|member| role(member) == wanted).count();
     let participants = count(RecoveryRole::Participant);
@@ -210,7 +207,7 @@ mod tests {
     use super::*;
     use crate::testing::genesis_input;
 
-    /// Lists writes as text, with names in place of random values.
+    /// Renders a write set as text for snapshot tests, replacing random values with the placeholders in `names`.
     fn listed(writes: &WriteSet, names: &[(&str, &str)]) -> String {
         let shown = |bytes: &[u8]| match std::str::from_utf8(bytes) {
             Ok(text) if !text.contains('\0') => text.to_owned(),

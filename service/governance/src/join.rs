@@ -1,10 +1,11 @@
-//! Nodes that ask to join the service.
+//! Handles requests from nodes to join the service.
 //!
-//! The service verifies the evidence of such a node before, and records the proven [`Claims`], which the join policy of the
-//! members must allow. The node is then Pending until it is admitted by a vote, or by an operator under that policy (D32).
-//! While the service has never been open, proven evidence that meets the policy is enough, as in CCF. Evidence of the
-//! `virtual` platform proves nothing, so such a node always waits: otherwise any host that can reach the service would get
-//! its keys.
+//! The service first verifies the node's evidence and records the proven [`Claims`], which the members' join policy
+//! must allow. The node is then Pending until a vote admits it, or an operator admits it under that policy (D32).
+//!
+//! As in CCF, verified evidence that meets the policy is enough for admission if the service has never been open.
+//! Evidence from the `virtual` platform proves nothing, so a virtual node always waits for admission. Otherwise, any
+//! host that can reach the service would receive the service keys.
 
 mod policy;
 
@@ -27,39 +28,41 @@ pub use policy::{
     CLAIMS, Claims, HostDataStatement, JOIN_PROGRAM, Platform, UvmClaims, join_program, judge_statements,
 };
 
-/// Maximum number of nodes that wait for admission.
+/// Maximum number of nodes that can be waiting for admission.
 pub const MAX_PENDING: usize = 32;
 
-/// The request of a node whose evidence was verified.
+/// A join request from a node whose evidence has been verified.
 #[derive(Debug, Clone)]
 pub struct JoinRequest {
-    /// The key that the evidence binds, and that the caller has proven to hold.
+    /// The node's public key. The evidence is bound to this key, and the caller has proven possession of it.
     pub key: PublicKey,
-    /// The record for `nodes.info`, without a status.
+    /// The node's record for `nodes.info`, without a status.
     pub info: Value,
-    /// The proven claims.
+    /// The claims proven by the node's evidence.
     pub claims: Claims,
 }
 
-/// The node that answers.
+/// The existing node that handles a join request.
 pub struct Host<'a> {
-    /// Its id.
     pub node_id: &'a str,
-    /// Its RSA key for ledger secrets, PEM. It is recorded if the ledger has none, since a service of one node needs none.
+    /// The responding node's PEM-encoded RSA key for receiving ledger secrets. A single-node service needs no such key,
+    /// so it is recorded on a join if the ledger does not have it yet.
     pub encryption_key: &'a str,
     /// Issues the certificate of an admitted node.
     pub issuer: &'a dyn Issuer,
-    /// Validity of that certificate.
+    /// Validity period of an admitted node's certificate.
     pub validity: Validity,
-    /// First seqno of the latest ledger secret.
+    /// The first sequence number encrypted with the latest ledger secret.
     pub secret_version: u64,
 }
 
-/// Records the request of a node, or finds the earlier record of this request. Returns the status of the node.
+/// Records a node's join request, or finds the existing record for the same node, and returns the node's status.
 ///
 /// # Errors
-/// 401 `InvalidQuote` for claims outside the join policy; 400 `CSRPublicKeyInvalid`; 403 `NodeRetired`; 503 `ServiceRecovering` or
-/// `TooManyPendingNodes`.
+/// - 401 `InvalidQuote` if the join policy does not allow the claims.
+/// - 400 `CSRPublicKeyInvalid`.
+/// - 403 `NodeRetired`.
+/// - 503 `ServiceRecovering` or `TooManyPendingNodes`.
 pub fn join(tx: &mut Tx, request: &JoinRequest, host: &Host<'_>) -> Result<NodeStatus> {
     let id = request.key.id();
     match status(tx, &id)? {
@@ -107,8 +110,8 @@ pub fn join(tx: &mut Tx, request: &JoinRequest, host: &Host<'_>) -> Result<NodeS
     Ok(status)
 }
 
-/// Brings the record of a trusted node up to date, which has started again: its software, its addresses and its keys. The ledger
-/// keeps what the members have decided about it.
+/// Updates the software, addresses and keys in the record of a trusted node that has restarted. Fields that the members
+/// decided on are preserved.
 fn renew(tx: &mut Tx, request: &JoinRequest, host: &Host<'_>) -> Result {
     let id = request.key.id();
     request
@@ -143,10 +146,10 @@ fn renew(tx: &mut Tx, request: &JoinRequest, host: &Host<'_>) -> Result {
     Ok(())
 }
 
-/// Removes the request of an earlier process at the addresses of this node. It had another key, which is lost, so nobody can
-/// admit it.
+/// Removes any pending request from a previous process at the same addresses. That process's key is lost, so its
+/// request can no longer be admitted.
 fn replace_pending(tx: &mut Tx, info: &Value) -> Result {
-    // The port for other nodes may be another one at each start.
+    // Compare only the RPC interfaces, because the node-to-node port can change at each start.
     let address = |info: &Value| info.get("rpc_interfaces").cloned();
     for (id, other) in nodes::with_status(tx, "Pending")? {
         if address(info).is_some() && address(&other) == address(info) {
@@ -160,16 +163,16 @@ fn replace_pending(tx: &mut Tx, info: &Value) -> Result {
 /// Status of a node in `nodes.info`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NodeStatus {
-    /// It waits for admission.
+    /// The node is waiting for admission.
     Pending,
-    /// It is part of the service, and may have its keys.
+    /// The node is part of the service and may receive the service keys.
     Trusted,
-    /// It was removed.
+    /// The node was removed from the service.
     Retired,
 }
 
 impl NodeStatus {
-    /// Returns the name in the record.
+    /// Returns the status as it is written in `nodes.info`.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -180,10 +183,10 @@ impl NodeStatus {
     }
 }
 
-/// Returns the status of a node; `None` if there is no record.
+/// Returns a node's status, or `None` if the node has no record.
 ///
 /// # Errors
-/// 500 if the record is invalid.
+/// Returns 500 if the record is invalid.
 pub fn status(tx: &mut Tx, node_id: &str) -> Result<Option<NodeStatus>> {
     let info: Option<Value> = stored::json(tx, tables::NODES_INFO, node_id.as_bytes())?;
     let Some(info) = info else { return Ok(None) };
@@ -198,7 +201,7 @@ pub fn status(tx: &mut Tx, node_id: &str) -> Result<Option<NodeStatus>> {
     found.map(Some).ok_or_else(invalid)
 }
 
-/// Returns the refusal of a node that was removed.
+/// Builds the 403 error for a node that was removed from the service.
 #[must_use]
 pub fn retired(node_id: &str) -> ApiError {
     let text = format!(
@@ -208,7 +211,7 @@ pub fn retired(node_id: &str) -> ApiError {
     ApiError::forbidden("NodeRetired", text)
 }
 
-/// Returns the certificate signing request in a record, which must be for the key of the node.
+/// Returns the certificate signing request from a node record, after checking that the request is for the node's `key`.
 fn check_signing_request<'a>(info: &'a Value, key: &PublicKey) -> Result<&'a str> {
     let refused =
         |why: String| ApiError::bad_request("CSRPublicKeyInvalid", format!("certificate_signing_request: {why}."));
@@ -225,7 +228,7 @@ fn check_signing_request<'a>(info: &'a Value, key: &PublicKey) -> Result<&'a str
     }
 }
 
-/// Checks that few nodes wait: everybody may ask to join.
+/// Enforces the limit on pending nodes, which is needed because anyone can ask to join.
 fn check_pending_limit(tx: &mut Tx) -> Result {
     let pending = nodes::with_status(tx, "Pending")?.len();
     if pending < MAX_PENDING {
@@ -237,7 +240,8 @@ fn check_pending_limit(tx: &mut Tx) -> Result {
     Err(ApiError::new(503, "TooManyPendingNodes", text).with_header("retry-after", "30"))
 }
 
-/// Records the encryption key of the node that answers, which may be the first one: from now on, a rekey must reach it.
+/// Records the responding node's encryption key if it is missing, as it can be for the first node. Once other nodes
+/// join, a rekey must be able to reach this node too.
 fn record_encryption_key(tx: &mut Tx, host: &Host<'_>) -> Result {
     let own: Option<Value> = stored::json(tx, tables::NODES_INFO, host.node_id.as_bytes())?;
     let Some(Value::Object(mut own)) = own.filter(|own| own.get("encryption_pub_key").is_none()) else {

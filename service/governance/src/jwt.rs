@@ -1,9 +1,9 @@
-//! Token issuers (JWT) and their signing keys.
+//! JWT issuers and their signing keys.
 //!
-//! The table of keys has CCF's format. It maps a key id to a list, since two issuers may use the same id:
-//! `[{"constraint":"…","issuer":"…","public_key":"…"}]`, with a base64 SubjectPublicKeyInfo and an optional constraint.
-//! A key without constraint that was fetched from its issuer has `discovered_issuer` instead, an addition that CCF
-//! ignores. All keys of an issuer are replaced together.
+//! The key table uses CCF's format. Two issuers can use the same key ID, so each ID maps to a list:
+//! `[{"constraint":"…","issuer":"…","public_key":"…"}]`. The public key is a base64 SubjectPublicKeyInfo, and the
+//! constraint is optional. A key that was fetched from its issuer and has no constraint carries `discovered_issuer`
+//! instead, an extra field that CCF ignores. All of an issuer's keys are replaced together.
 
 mod constraint;
 mod github;
@@ -36,22 +36,24 @@ pub use github::{is_github, repository_without_ids, subject_with_ids};
 
 const KEYS: &str = tables::JWT_PUBLIC_SIGNING_KEYS_METADATA;
 
-/// Table of issuers to the accepted values of `aud` in their tokens, a list of strings. Not in CCF.
+/// Table that maps each issuer to the list of `aud` values accepted in its tokens. CCF has no such table.
 pub const AUDIENCES: &str = "public:ccf.gov.jwt.issuer_audiences";
 
-/// Replaces all keys of an issuer with those of a JWK set (RFC 7517). Writes only changed records.
+/// Replaces all of an issuer's keys with the keys in a JWK set (RFC 7517). Only changed records are written.
 ///
-/// A key is given by `n` and `e`, by `crv`, `x` and `y`, or by the first certificate of `x5c`; if several are present,
-/// they must agree. Skips keys that are not for signatures (`use`) and unsupported types of keys.
+/// A key is specified by `n` and `e`, by `crv`, `x` and `y`, or by the first certificate in `x5c`. If several forms are
+/// present, they must agree. Keys that are not for signatures (`use`) and keys of unsupported types are skipped.
 ///
 /// # Errors
-/// [`GovernanceError::Jwks`] for a set without usable keys, or with a key that is invalid, too large, or constrained to
-/// another domain than the issuer's; [`GovernanceError::Stored`] for an invalid record. Writes nothing on an error.
+/// Returns [`GovernanceError::Jwks`] if the set has no usable keys, or has a key that is invalid, too large or
+/// constrained to a domain other than the issuer's. Returns [`GovernanceError::Stored`] for an invalid record. Nothing
+/// is written on error.
 pub fn set_keys(tx: &mut Tx, issuer: &str, jwks: &Value) -> Result {
     set_keys_from(tx, issuer, jwks, None)
 }
 
-/// `discovered` is the `issuer` of the discovery document, for fetched keys.
+/// Replaces an issuer's keys. For keys fetched from the issuer, `discovered` is the `issuer` field of its discovery
+/// document.
 fn set_keys_from(tx: &mut Tx, issuer: &str, jwks: &Value, discovered: Option<&str>) -> Result {
     let keys = jwk::read_set(issuer, jwks, discovered).map_err(|why| GovernanceError::Jwks {
         issuer: issuer.to_owned(),
@@ -68,7 +70,8 @@ pub fn remove_keys(tx: &mut Tx, issuer: &str) -> Result {
     replace(tx, issuer, BTreeMap::new())
 }
 
-/// Notes whether the keys of an issuer can be fetched. `now` is in seconds since 1970. Writes nothing if that is known.
+/// Records whether fetching an issuer's keys succeeded. `now` is in Unix seconds. Writes nothing if the recorded
+/// outcome is unchanged.
 pub fn note_outcome(tx: &mut Tx, issuer: &str, is_fetched: bool, now: i64) {
     let is_noted = tx.has(FAILURES, issuer.as_bytes());
     let exists = tx.has(tables::JWT_ISSUERS, issuer.as_bytes());
@@ -79,15 +82,15 @@ pub fn note_outcome(tx: &mut Tx, issuer: &str, is_fetched: bool, now: i64) {
     }
 }
 
-/// Sets the keys fetched from an issuer, provided that the issuer is still configured with `auto_refresh` and with the
-/// CA bundle that authenticated the connection, by name and content (D32). Returns false otherwise.
+/// Stores the keys fetched from an issuer, provided that the issuer still has `auto_refresh` enabled and still uses the
+/// CA bundle that authenticated the connection, compared by name and content (D32). Returns `false` otherwise.
 ///
-/// `discovered` is the `issuer` of the discovery document, which tokens must have as `iss`; CCF intends this check but
-/// omits it. It is not recorded as the key's constraint, since that would forbid the claim `tid`, which registered
-/// users need.
+/// `discovered` is the `issuer` field of the discovery document, which a token's `iss` must match. CCF intends to
+/// perform this check but omits it. The value is not stored as the key's constraint, because a constraint would forbid
+/// the `tid` claim, which registered users need.
 ///
 /// # Errors
-/// As [`set_keys`].
+/// See [`set_keys`].
 pub fn refresh_keys(tx: &mut Tx, name: &str, checked_with: &Bundle, jwks: &Value, discovered: &str) -> Result<bool> {
     if Bundle::of(tx, name)?.as_ref() != Some(checked_with) {
         return Ok(false);
@@ -95,20 +98,19 @@ pub fn refresh_keys(tx: &mut Tx, name: &str, checked_with: &Bundle, jwks: &Value
     set_keys_from(tx, name, jwks, Some(discovered)).map(|()| true)
 }
 
-/// CA certificates that authenticate connections to an issuer.
+/// The CA certificates that authenticate connections to a token issuer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bundle {
-    /// Name.
     pub name: String,
-    /// PEM.
+    /// The CA certificates, in PEM.
     pub text: String,
 }
 
 impl Bundle {
-    /// Returns the bundle of an issuer, or `None` if the issuer has no `auto_refresh`.
+    /// Returns an issuer's CA bundle, or `None` if the issuer does not have `auto_refresh` enabled.
     ///
     /// # Errors
-    /// [`GovernanceError::Stored`] for an invalid record or a missing bundle.
+    /// Returns [`GovernanceError::Stored`] if a record is invalid or the bundle is missing.
     pub fn of(tx: &mut Tx, name: &str) -> Result<Option<Self>> {
         let Some(issuer) = issuer(tx, name)?.filter(|issuer| issuer.auto_refresh) else {
             return Ok(None);
@@ -131,7 +133,7 @@ fn replace(tx: &mut Tx, issuer: &str, mut keys: BTreeMap<String, KeyRecord>) -> 
     for (kid, value) in tx.entries(KEYS) {
         let before = key_records(&value)?;
         let mut own = keys.remove(&stored::lossy(&kid));
-        // Keeps the position of replaced keys, so that an unchanged set writes nothing.
+        // Replace keys in place, so that an unchanged key set causes no write.
         let kept = before
             .iter()
             .cloned()
@@ -152,34 +154,34 @@ fn replace(tx: &mut Tx, issuer: &str, mut keys: BTreeMap<String, KeyRecord>) -> 
     Ok(())
 }
 
-/// The record in `jwt.issuers`.
+/// A token issuer's record in `jwt.issuers`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 pub struct Issuer {
-    /// Whether its keys are refreshed from its discovery document.
+    /// Whether the issuer's keys are refreshed automatically through its discovery document.
     #[serde(default)]
     pub auto_refresh: bool,
-    /// Name of the CA bundle for that connection.
+    /// Name of the CA bundle that authenticates the connection used to refresh the keys.
     pub ca_cert_bundle_name: Option<String>,
 }
 
-/// A key of a key id.
+/// One issuer's signing key, as registered under a key ID.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyRecord {
-    /// SubjectPublicKeyInfo DER.
+    /// The DER-encoded SubjectPublicKeyInfo.
     pub public_key: Vec<u8>,
     /// The issuer that the key is registered for.
     pub issuer: String,
-    /// Constraint on `iss`, given by the key itself.
+    /// A constraint on the `iss` claim, taken from the JWK itself.
     pub constraint: Option<String>,
-    /// Issuer of the discovery document, for a key without constraint.
+    /// The `issuer` field of the discovery document. Only set for keys without a constraint.
     pub discovered_issuer: Option<String>,
 }
 
 impl KeyRecord {
-    /// Checks that the key may sign tokens with these claims.
+    /// Checks that this key may sign tokens with these `iss` and `tid` claims.
     ///
     /// # Errors
-    /// The unsatisfied constraint.
+    /// Returns the constraint that the claims violate.
     pub fn check_claims(&self, iss: &str, tid: Option<&str>) -> Result<(), &str> {
         match (self.constraint.as_deref(), self.discovered_issuer.as_deref()) {
             (Some(constraint), _) if !admits(constraint, iss, tid) => Err(constraint),
@@ -189,7 +191,7 @@ impl KeyRecord {
     }
 }
 
-/// The stored form, with fields ordered by name as in CCF.
+/// The serialised form of a key record, with fields in alphabetical order as in CCF.
 #[derive(Serialize, Deserialize)]
 struct Stored {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -200,7 +202,7 @@ struct Stored {
     public_key: String,
 }
 
-/// Reads the record of an issuer.
+/// Reads a token issuer's record.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`]
@@ -208,7 +210,7 @@ pub fn issuer(tx: &mut Tx, name: &str) -> Result<Option<Issuer>> {
     stored::json(tx, tables::JWT_ISSUERS, name.as_bytes())
 }
 
-/// Reads a CA bundle (PEM, stored as a JSON string).
+/// Reads a CA bundle, which is stored as PEM inside a JSON string.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`]
@@ -216,7 +218,7 @@ pub fn ca_cert_bundle(tx: &mut Tx, name: &str) -> Result<Option<String>> {
     stored::json(tx, tables::TLS_CA_CERT_BUNDLES, name.as_bytes())
 }
 
-/// Parses the keys of one key id.
+/// Parses the list of keys stored under one key ID.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`]
@@ -265,11 +267,11 @@ pub struct TokenIssuers {
     keys: Map<String, Value>,
 }
 
-/// `GET /gov/service/jwk`: token issuers and their keys. Includes elliptic curve keys, for which CCF fails. `audiences`
-/// is present if set by vote.
+/// Handles `GET /gov/service/jwk`, which lists the token issuers and their keys. The list includes elliptic curve keys,
+/// on which CCF fails. `audiences` is present only if it was set by a vote.
 ///
 /// # Errors
-/// 500 if a record is damaged.
+/// Returns 500 if a record is corrupt.
 pub fn issuers(tx: &mut Tx) -> Result<Output<TokenIssuers>, ApiError> {
     let plain = |record: Value| record;
     let mut issuers = stored::object(tx, tables::JWT_ISSUERS, &describe_issuer)?;

@@ -1,5 +1,5 @@
-//! Private keys in public tables. They are refused on submission, but ledgers written by earlier versions can contain
-//! some.
+//! Detects private keys in public tables. The service rejects such keys on submission, but ledgers written by older
+//! versions can contain them.
 
 use crypto::ExposedKey;
 use handler::Output;
@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::stored::{self, answer};
 
-/// Maximum number of records in a response. `cgs ledger verify` lists all.
+/// Maximum number of records in a response. `cgs ledger verify` lists every record.
 const MAX_RECORDS: usize = 100;
 
 /// Public records that contain a private key.
@@ -30,8 +30,9 @@ struct ExposedRecord {
     form: &'static str,
 }
 
-/// `GET /gov/service/private-keys`: the public records that contain a private key, with the transactions that wrote
-/// them. Covers the current state only; `cgs ledger verify` also finds overwritten records.
+/// Handles `GET /gov/service/private-keys`, which lists the public records that contain a private key and the
+/// transactions that wrote them. Only the current state is searched, whereas `cgs ledger verify` also finds overwritten
+/// records.
 #[must_use]
 pub fn private_keys(state: &State) -> Output<ExposedKeys> {
     let public = state.maps().filter(|(table, _)| is_public(table));
@@ -50,7 +51,7 @@ pub fn private_keys(state: &State) -> Output<ExposedKeys> {
     })
 }
 
-/// Removes private keys from a stored PEM text, leaving its certificates and public keys.
+/// Removes private keys from stored PEM data, keeping its certificates and public keys.
 pub(crate) fn without_private_keys(stored: String) -> String {
     if ExposedKey::find(stored.as_bytes()).is_none() {
         return stored;

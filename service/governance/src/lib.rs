@@ -1,12 +1,12 @@
 //! Governance: members, proposals, ballots, acknowledgements and recovery shares.
 //!
-//! All operations are plain functions on a transaction. [`envelope`] authenticates a signed request; [`members`],
-//! [`state_digests`], [`proposals`] and [`service`] decide it. The constitution and ballots run in a
-//! [`sandbox::Engine`] given by the caller. Their writes go into the transaction, and [`effects`] carries out the
+//! Every operation is a plain function on a transaction. [`envelope`] authenticates a signed request, and [`members`],
+//! [`state_digests`], [`proposals`] and [`service`] handle it. The constitution and ballots run in a
+//! [`sandbox::Engine`] supplied by the caller. Their writes go into the transaction, and [`effects`] executes the
 //! service actions that they request.
 //!
-//! A decision may be repeated on a newer state, so its only results are the transaction and the answer. Actions for the
-//! node after the commit are returned as [`NodeEffect`]s.
+//! A request may be re-executed on a newer state, so handling it produces nothing but the transaction and the response.
+//! Actions that the node must perform after the commit are returned as [`NodeEffect`]s.
 
 pub mod api_version;
 mod context;
@@ -41,25 +41,30 @@ pub use protocol::tables::{OPEN_PROPOSALS, SERVICE_OPTIONS as OPTIONS_OF_SERVICE
 pub use rekey::{rekey_at_restart, send_to_nodes};
 pub use scripts::{Scripts, features, script_budget};
 
-/// Table of the restart mode (D31), set when the service is created: one JSON string.
+/// Table that holds the resume mode (D31) as a single JSON string. It is set when the service is created.
 pub const RESUME_MODE: &str = "public:cgs.resume_mode";
 
-/// Option with which the service tells strangers only what they need to judge and verify it.
+/// Name of the service option that limits unauthenticated callers to the information that they need to assess and
+/// verify the service.
 pub const MEMBERS_ONLY: &str = "members-only-governance";
 
-/// Returns whether strangers are told only what they need to judge and verify the service.
+/// Returns whether unauthenticated callers are limited to the information that they need to assess and verify the
+/// service.
 #[must_use]
 pub fn is_for_members_only(state: &kv::State) -> bool {
     let option = state.get(OPTIONS_OF_SERVICE, MEMBERS_ONLY.as_bytes());
     let option: Option<serde_json::Value> = option.and_then(|option| serde_json::from_slice(&option.value).ok());
     option.is_some_and(|option| option.get("status").is_some_and(|status| status == "enabled"))
 }
-/// Table of the application's identity (D2): one JSON object with name, version, build digest and node measurement.
+/// Table that holds the application's identity (D2) as a single JSON object with the name, version, build digest and
+/// node measurement.
 pub const APPLICATION: &str = "public:cgs.application";
-/// Table that exists for scripts only: `ACTION/FIELD/ID` to the ids of the open proposals about that subject. So the
-/// constitution need not read all of them. The key of single records says that there are answers.
+/// Virtual table, visible only to scripts, that maps `ACTION/FIELD/ID` to the IDs of the open proposals about that
+/// subject. It saves the constitution from reading every open proposal. A record under the unit key signals that the
+/// index is available.
 pub const OPEN_SUBJECTS: &str = "public:ccf.internal.cgs_open_subjects";
-/// Proposers of the requests remembered for replay protection: key as in `cose_recent_proposals`, to member id.
+/// Table of the proposers of the requests remembered for replay protection. It maps the keys of `cose_recent_proposals`
+/// to member IDs.
 pub const RECENT_PROPOSERS: &str = "public:ccf.internal.cgs_recent_proposers";
 
 #[cfg(test)]

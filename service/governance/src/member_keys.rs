@@ -1,15 +1,20 @@
-//! Keys of members: a member renews its certificate and recovery key with a signature of its own, and keeps its id (D43).
+//! Member key rotation. A member can renew its certificate and recovery key with its own signature, and keeps its ID
+//! (D43).
 //!
-//! The id of a member is the fingerprint of its first certificate. A later one takes the place of the earlier one in
-//! `members.certs`, which alone decides whom a certificate belongs to; [`MEMBER_CERTIFICATES`] only says where to look.
+//! A member's ID is the fingerprint of its first certificate. A renewed certificate replaces the previous certificate
+//! in `members.certs`, which is the only authority on who owns a certificate. [`MEMBER_CERTIFICATES`] is just an index
+//! into that table.
 //!
-//! A change is signed twice. The new key signs the statement, which proves its possession; the present key of the member, or
-//! its spare key, signs that message. The statement names the service, the member and the number of the change, so it takes
-//! effect once. The spare key is a second key that is kept elsewhere. Once there is one, only it can replace itself at once:
-//! a thief of the everyday key cannot lock the owner out.
+//! Each change is signed twice. The new key signs a statement to prove possession, and the member's current signing key
+//! or spare key signs the resulting message. The statement specifies the service, the member and the change number, so
+//! it can take effect only once.
 //!
-//! If the spare key is lost, the everyday key names its successor, which takes its place after [`SPARE_WAITS_DAYS`]. Any use of the
-//! spare key in between ends that. The time is that of the members' signed requests, which the node admits only by its clock.
+//! The spare key is a second key that the member stores separately. Once a spare key exists, only that key can replace
+//! itself immediately, so an attacker who steals the signing key cannot lock the member out.
+//!
+//! If the spare key is lost, the signing key can nominate a successor, which becomes the spare key after
+//! [`SPARE_WAITS_DAYS`]. Any use of the current spare key in the meantime cancels the replacement. Time is taken from
+//! members' signed requests, which the node accepts only if they are consistent with its clock.
 
 mod records;
 
@@ -41,27 +46,28 @@ pub use records::{
 };
 pub(crate) use records::{awaits_date, spare_key, successor_waits};
 
-/// Maximum time in seconds between the signing and the submission of a request that begins such a wait.
+/// Maximum time between signing and submitting a request that starts the waiting period for a lost spare key, in
+/// seconds.
 const MAX_DELAY_SECONDS: i64 = 15 * 60;
 
-/// Statement that a new key signs. Each kind of change has one more member, [`NewCertificate`] or [`NewSpare`].
+/// The fields common to every statement that a new key signs. [`NewCertificate`] and [`NewSpare`] hold the additional
+/// fields for each kind of change.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Subject {
-    /// Id of the member.
     member_id: String,
-    /// Id of the service's key: SHA-256 of its public key, hex.
+    /// The service key's ID, which is the hex-encoded SHA-256 of the public key.
     service: String,
-    /// The number of the change.
+    /// Sequence number of this change among the member's key changes.
     change: u64,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct NewCertificate {
-    /// The certificate, PEM.
+    /// The new certificate, in PEM.
     certificate: String,
-    /// The key for recovery shares, PEM. Without it, the present one stays.
+    /// The new encryption key for recovery shares, in PEM. If absent, the current key is kept.
     encryption_key: Option<String>,
 }
 
@@ -70,17 +76,21 @@ struct NewCertificate {
 struct NewSpare {
     /// The PEM-encoded public key.
     spare_key: String,
-    /// Whether the present spare key is lost, so that it cannot sign.
+    /// Whether the current spare key is lost and therefore cannot sign this request.
     #[serde(default)]
     is_lost: bool,
 }
 
-/// `POST /gov/members/keys/{memberId}:renew`: a member replaces its certificate, and the key for its recovery share. The earlier
-/// ones are worth nothing from this transaction on. A new recovery key gets a new share, and so do the other holders.
+/// Handles `POST /gov/members/keys/{memberId}:renew`, in which a member replaces its certificate and, optionally, the
+/// encryption key for its recovery share. The replaced keys are invalid from this transaction onwards. A new recovery
+/// key causes new shares to be issued to all holders.
 ///
 /// # Errors
-/// 400 `InvalidAuthenticationInfo` if the path names another member, `InvalidInput`; 403 `NoRecoveryShare` for a recovery key of a
-/// member who has none; 409 `KeyChangeMismatch` for a request that is repeated, or for another service; 409 `CertificateInUse`.
+/// - 400 `InvalidAuthenticationInfo` if the path specifies another member.
+/// - 400 `InvalidInput`.
+/// - 403 `NoRecoveryShare` if a member without a recovery key tries to set one.
+/// - 409 `KeyChangeMismatch` if the request is a replay or is for another service.
+/// - 409 `CertificateInUse`.
 pub fn renew(tx: &mut Tx, signed: &Signed, member_id: &str, context: &ServiceContext<'_>) -> Result<Output> {
     signed.check_signer(member_id)?;
     let message = inner(&signed.payload)?;
@@ -113,7 +123,7 @@ pub fn renew(tx: &mut Tx, signed: &Signed, member_id: &str, context: &ServiceCon
     let record = KeyChange {
         change,
         certificate: fingerprint,
-        // A spare key that signs is not lost.
+        // A signature by the spare key shows that it is not lost, so cancel any pending replacement.
         next_spare_key: next.filter(|_| signed.signed_by != SigningRole::Spare),
         spare_key: present,
         signed_by: signed.signed_by,
@@ -127,12 +137,13 @@ pub fn renew(tx: &mut Tx, signed: &Signed, member_id: &str, context: &ServiceCon
     Ok(answer(&MemberKeys::after(member_id, Some(record))).untyped())
 }
 
-/// `POST /gov/members/keys/{memberId}:spare`: a member names its spare key. A spare key that exists has to sign its successor. If the
-/// statement says that it is lost (`isLost`), the key of the certificate can sign, and the successor takes its place after
-/// [`SPARE_WAITS_DAYS`].
+/// Handles `POST /gov/members/keys/{memberId}:spare`, in which a member registers a spare key. If the member already
+/// has a spare key, that key must sign the request. If the statement declares the spare key lost (`isLost`), the
+/// member's signing key can sign instead, and the new spare key takes effect after [`SPARE_WAITS_DAYS`].
 ///
 /// # Errors
-/// 400 and 409 as [`renew`]; 403 `SpareKeyRequired` if the member has a spare key that is not lost, and another one has signed.
+/// Returns the same 400 and 409 errors as [`renew`]. Returns 403 `SpareKeyRequired` if the member has a spare key that
+/// is not declared lost and the request was signed by another key.
 pub fn name_spare(tx: &mut Tx, signed: &Signed, member_id: &str) -> Result<Output> {
     signed.check_signer(member_id)?;
     let message = inner(&signed.payload)?;
@@ -186,8 +197,8 @@ pub fn name_spare(tx: &mut Tx, signed: &Signed, member_id: &str) -> Result<Outpu
     Ok(answer(&MemberKeys::after(member_id, Some(record))).untyped())
 }
 
-/// Refuses a request that begins the wait for the successor of a lost spare key and was signed long before it is sent, since the wait
-/// begins with its date. `now` is in seconds since 1970. Audits repeat changes without this.
+/// Rejects a request to replace a lost spare key if it was signed long before submission, because the waiting period
+/// starts at the signing time. `now` is in Unix seconds. Audits replay key changes without this check.
 ///
 /// # Errors
 /// 400 `InvalidCreatedAt`
@@ -204,17 +215,19 @@ pub fn check_date(signed: &Signed, now: i64) -> Result {
     Err(ApiError::bad_request("InvalidCreatedAt", message))
 }
 
-/// Returns whether a change has no effect: it is repeated, or for another service or member.
+/// Returns whether a key change request would have no effect, because its statement cannot be parsed or does not carry
+/// the member's next change number, as in a replay.
 ///
 /// # Errors
-/// 500 if a record is damaged.
+/// Returns 500 if a record is corrupt.
 pub fn is_known(tx: &mut Tx, signed: &Signed) -> Result<bool> {
     let subject = inner(&signed.payload).and_then(|message| read::<Subject>(&message));
     let Ok(subject) = subject else { return Ok(true) };
     Ok(subject.change != next_change(tx, &signed.member_id)?)
 }
 
-/// Returns the statement that a new key has signed, and the certificate in it, for further checks.
+/// Extracts the statement signed by the new key, and the certificate in it if any, so that the caller can run further
+/// checks.
 #[must_use]
 pub fn statement(payload: &[u8]) -> Option<(Vec<u8>, Option<Certificate>)> {
     let message = inner(payload).ok()?;
@@ -223,10 +236,10 @@ pub fn statement(payload: &[u8]) -> Option<(Vec<u8>, Option<Certificate>)> {
     Some((message.payload()?.to_vec(), certificate))
 }
 
-/// `GET /gov/members/keys`: the members, each with the last change of its keys.
+/// Handles `GET /gov/members/keys`, which lists every member with its latest key change.
 ///
 /// # Errors
-/// 500 if a record is damaged.
+/// Returns 500 if a record is corrupt.
 pub fn list(tx: &mut Tx) -> Result<Output<AllMemberKeys>> {
     let mut value = Vec::new();
     for (id, _) in members::all(tx)? {
@@ -235,8 +248,8 @@ pub fn list(tx: &mut Tx) -> Result<Output<AllMemberKeys>> {
     Ok(answer(&AllMemberKeys { value }))
 }
 
-/// `GET /gov/members/keys/{memberId}`: the last change of a member's keys. The member is named by its id, or by the fingerprint
-/// of its certificate.
+/// Handles `GET /gov/members/keys/{memberId}`, which returns a member's latest key change. `member_id` can be the
+/// member's ID or its certificate fingerprint.
 ///
 /// # Errors
 /// 400 `InvalidResourceName`, 404 `ResourceNotFound`.
@@ -322,7 +335,8 @@ impl MemberKeys {
     }
 }
 
-/// Replaces the key for recovery shares. Returns whether the member holds a share, which must be issued anew.
+/// Replaces a member's encryption key for recovery shares. Returns whether the member holds a share, which must then be
+/// reissued.
 fn replace_encryption_key(tx: &mut Tx, member_id: &str, key: Option<&str>) -> Result<bool> {
     let Some(key) = key else { return Ok(false) };
     wrap::check_encryption_key(key).map_err(|why| invalid("encryptionKey", why))?;
@@ -340,7 +354,7 @@ fn replace_encryption_key(tx: &mut Tx, member_id: &str, key: Option<&str>) -> Re
     Ok(info.status == Status::Active && role != RecoveryRole::NonParticipant)
 }
 
-/// Refuses a certificate that a member or user has or had.
+/// Rejects a certificate that is or was used by a member or user.
 fn check_unused(tx: &mut Tx, fingerprint: &str) -> Result {
     let key = fingerprint.as_bytes();
     let owners = [
@@ -355,8 +369,8 @@ fn check_unused(tx: &mut Tx, fingerprint: &str) -> Result {
     Err(ApiError::new(409, "CertificateInUse", message))
 }
 
-/// Checks that the new key has signed the statement, and that it is about the next change of this member at this service.
-/// Returns the number of the change.
+/// Checks that the new key signed the statement, and that the statement is for this member's next key change on this
+/// service. Returns the change number.
 fn check_subject(tx: &mut Tx, message: &Sign1, signed: &Signed, key: &PublicKey) -> Result<u64> {
     let kind = message.text_header("ccf.gov.msg.type");
     if message.verify(key).is_err() || kind != Some(signed.msg_type.as_str()) {
@@ -379,7 +393,7 @@ fn check_subject(tx: &mut Tx, message: &Sign1, signed: &Signed, key: &PublicKey)
     Err(ApiError::new(409, "KeyChangeMismatch", message))
 }
 
-/// Returns the id of the service's key, which a renewed certificate keeps.
+/// Returns the service key's ID, which stays the same when the service certificate is renewed.
 fn service_id(tx: &mut Tx) -> Result<String> {
     let certificate = Certificate::from_pem(&service::record(tx)?.cert);
     let key = certificate.and_then(|certificate| certificate.public_key());
@@ -392,7 +406,7 @@ fn next_change(tx: &mut Tx, member_id: &str) -> Result<u64, GovernanceError> {
     Ok(last_change(tx, member_id)?.map_or(0, |last| last.change) + 1)
 }
 
-/// Returns the message that the new key has signed.
+/// Parses the inner COSE_Sign1 message, which the new key signs.
 fn inner(payload: &[u8]) -> Result<Sign1> {
     Sign1::from_bytes(payload).map_err(|why| {
         invalid(
@@ -407,7 +421,8 @@ fn read<T: DeserializeOwned>(message: &Sign1) -> Result<T> {
     serde_json::from_value(statement).map_err(|why| invalid("statement", why))
 }
 
-/// Public tables keep the text for ever, so it must have nothing but the certificate or key.
+/// Checks that PEM input is in canonical form. Public tables keep the text forever, so it must contain nothing but the
+/// certificate or key.
 fn check_canonical(field: &str, given: &str, canonical: &str) -> Result {
     if given == canonical {
         return Ok(());

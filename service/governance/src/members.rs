@@ -72,10 +72,10 @@ struct Removal {
     until: i64,
 }
 
-/// `GET /gov/service/members`
+/// Handles `GET /gov/service/members`.
 ///
 /// # Errors
-/// 500 if a record is damaged.
+/// Returns 500 if a record is corrupt.
 pub fn list(tx: &mut Tx) -> Result<Output<Members>> {
     let members = all(tx)?;
     let waits = proposals::running_waits(tx)?;
@@ -86,7 +86,7 @@ pub fn list(tx: &mut Tx) -> Result<Output<Members>> {
     Ok(answer(&Members { value }))
 }
 
-/// Describes the decision of all others to remove a member, if there is one.
+/// Returns the pending removal of a member, if all other members have decided to remove it.
 fn removal(member_id: &str, waits: &[(String, Wait)]) -> Option<Removal> {
     let is_leaving = |(_, wait): &&(String, Wait)| wait.members.iter().any(|member| member == member_id);
     let (proposal, wait) = waits.iter().filter(is_leaving).min_by_key(|(_, wait)| wait.until)?;
@@ -97,8 +97,8 @@ fn removal(member_id: &str, waits: &[(String, Wait)]) -> Option<Removal> {
     })
 }
 
-/// `GET /gov/service/members/{memberId}[?contracts=true]`. `with_contracts` adds the contracts that stop if the member leaves, which
-/// CCF does not know.
+/// Handles `GET /gov/service/members/{memberId}[?contracts=true]`. With `with_contracts`, which is not part of CCF, the
+/// response also lists the contracts that would stop if the member left.
 ///
 /// # Errors
 /// 400 `InvalidResourceName`, 404 `ResourceNotFound`.

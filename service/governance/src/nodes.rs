@@ -1,4 +1,4 @@
-//! Nodes: API responses about them and the join policy, removal, and checks of their records.
+//! Node records: API responses about nodes and the join policy, node removal, and consistency checks.
 
 use std::collections::BTreeSet;
 
@@ -46,10 +46,10 @@ pub struct Nodes {
     value: Vec<Node>,
 }
 
-/// `GET /gov/service/nodes`
+/// Handles `GET /gov/service/nodes`.
 ///
 /// # Errors
-/// 500 if a record is damaged.
+/// Returns 500 if a record is corrupt.
 pub fn list(tx: &mut Tx) -> Result<Output<Nodes>, ApiError> {
     let mut value = Vec::new();
     for (id, record) in tx.entries(tables::NODES_INFO) {
@@ -59,7 +59,7 @@ pub fn list(tx: &mut Tx) -> Result<Output<Nodes>, ApiError> {
     Ok(answer(&Nodes { value }))
 }
 
-/// `GET /gov/service/nodes/{nodeId}`
+/// Handles `GET /gov/service/nodes/{nodeId}`.
 ///
 /// # Errors
 /// 400 `InvalidResourceName`, 404 `ResourceNotFound`.
@@ -75,7 +75,8 @@ pub fn read(tx: &mut Tx, node_id: &str) -> Result<Output<Node>, ApiError> {
     Ok(answer(&describe(tx, node_id, &info)))
 }
 
-/// `DELETE /node/network/nodes/{nodeId}`: removes the records of a completely retired node.
+/// Handles `DELETE /node/network/nodes/{nodeId}`, which removes the records of a node whose retirement has been
+/// committed.
 ///
 /// # Errors
 /// 404 `ResourceNotFound`, 400 `NodeNotRetiredCommitted`.
@@ -100,10 +101,11 @@ pub fn remove(tx: &mut Tx, node_id: &str) -> Result<Output<bool>, ApiError> {
     Ok(answer(&true))
 }
 
-/// Records that retired nodes have left the group for good, so that their records can be removed. Others are left as they are.
+/// Marks retired nodes as having permanently left the cluster, so that their records can be removed. Nodes that are not
+/// retired are left unchanged.
 ///
 /// # Errors
-/// 500 if a record is damaged.
+/// Returns 500 if a record is corrupt.
 pub fn record_retired(tx: &mut Tx, nodes: &BTreeSet<String>) -> Result<Output, ApiError> {
     for id in nodes {
         let info: Option<Value> = stored::json(tx, tables::NODES_INFO, id.as_bytes())?;
@@ -115,7 +117,7 @@ pub fn record_retired(tx: &mut Tx, nodes: &BTreeSet<String>) -> Result<Output, A
     Ok(Output::no_content())
 }
 
-/// Whether a node is trusted.
+/// Returns whether a node's status is Trusted.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`]
@@ -124,8 +126,8 @@ pub fn is_trusted(tx: &mut Tx, node_id: &str) -> Result<bool> {
     Ok(info.is_some_and(|info| has_status(&info, "Trusted")))
 }
 
-/// Checks that the service has a trusted node, without which it could not start again, and that each trusted node has a
-/// valid certificate for its key, without which its ledger signatures could not be verified.
+/// Checks that the service has at least one trusted node, which it needs in order to restart. Also checks that each
+/// trusted node has a valid certificate for its key, which is needed to verify that node's ledger signatures.
 ///
 /// # Errors
 /// [`GovernanceError::NoTrustedNode`], [`GovernanceError::Stored`].
@@ -152,7 +154,7 @@ fn check_certificate(tx: &mut Tx, id: &str, info: &Value) -> Result {
     }
 }
 
-/// Returns the ids and records of all nodes with a status.
+/// Returns the IDs and records of all nodes with the given status.
 pub(crate) fn with_status(tx: &mut Tx, status: &str) -> Result<Vec<(String, Value)>> {
     let mut found = Vec::new();
     for (id, info) in tx.entries(tables::NODES_INFO) {
@@ -181,7 +183,7 @@ fn describe(tx: &mut Tx, node_id: &str, info: &Value) -> Node {
     }
 }
 
-/// Describes the stored evidence with the field names of the API. Evidence of a virtual node is also decoded.
+/// Converts a node's stored evidence to the API's field names. A virtual node's evidence is also decoded.
 fn describe_quote(stored: &Value) -> Value {
     const NAMES: [(&str, &str); 5] = [
         ("endorsed_tcb", "endorsedTcb"),
@@ -273,10 +275,10 @@ struct VirtualPolicy {
     measurements: Vec<String>,
 }
 
-/// `GET /gov/service/join-policy`
+/// Handles `GET /gov/service/join-policy`.
 ///
 /// # Errors
-/// 500 if a record is damaged.
+/// Returns 500 if a record is corrupt.
 pub fn join_policy(tx: &mut Tx) -> Result<Output<JoinPolicy>, ApiError> {
     let plain = |record: Value| record;
     Ok(answer(&JoinPolicy {
@@ -298,7 +300,8 @@ pub fn join_policy(tx: &mut Tx) -> Result<Output<JoinPolicy>, ApiError> {
     }))
 }
 
-/// Returns the host data of trusted nodes that have joined by a signed statement. Clients accept them as those in the list.
+/// Returns the host data of the trusted nodes that joined with a signed statement. Clients accept these values as if
+/// the join policy listed them.
 fn signed_host_data(tx: &mut Tx) -> Result<BTreeSet<String>, ApiError> {
     let mut signed = BTreeSet::new();
     for (id, record) in tx.entries(CLAIMS) {
@@ -318,7 +321,7 @@ fn keys(tx: &mut Tx, table: &'static str) -> Vec<String> {
     tx.entries(table).iter().map(|(key, _)| stored::lossy(key)).collect()
 }
 
-/// Returns the keys of a table with the value `AllowedToJoin`.
+/// Returns the keys in `table` whose value is `AllowedToJoin`.
 fn allowed(tx: &mut Tx, table: &'static str) -> Vec<String> {
     let entries = tx.entries(table);
     entries

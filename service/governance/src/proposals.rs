@@ -1,10 +1,10 @@
-//! Proposals: creation, ballots, withdrawal and resolution. Resolved proposals stay readable (D5).
+//! Proposal creation, voting, withdrawal and resolution. Resolved proposals remain readable (D5).
 //!
-//! The constitution decides: `validate` checks a new proposal, `resolve` evaluates the votes, and `apply` carries out
-//! an accepted proposal. Ballots are scripts too.
+//! The constitution makes the decisions: `validate` checks a new proposal, `resolve` evaluates the votes, and `apply`
+//! executes an accepted proposal. Ballots are scripts too.
 //!
-//! A failed script leaves the request undecided, with two exceptions: a failed ballot counts as no vote, and a failed
-//! `apply` makes the proposal Failed (D19).
+//! A script failure leaves the request undecided, with two exceptions. A ballot that fails does not count as a vote,
+//! and a failure in `apply` marks the proposal as Failed (D19).
 
 mod ballots;
 mod create;
@@ -40,22 +40,22 @@ pub use resolve::resolve_again;
 pub use waits::{WAITS, Wait, due, running as running_waits};
 pub(crate) use waits::{leaving, note_request};
 
-/// A decision.
+/// The outcome of handling a governance request.
 #[derive(Debug, Clone, PartialEq)]
 pub struct DecidedRequest {
-    /// The response.
+    /// The HTTP response.
     pub output: Output,
-    /// Actions for the node after the commit.
+    /// Actions that the node must perform after the commit.
     pub effects: Vec<NodeEffect>,
 }
 
-/// Records the last signed request of a member (CCF, `cose_history`).
+/// Records a member's latest signed request in `cose_history`, as CCF does.
 fn record_history(tx: &mut Tx, signed: &Signed) {
     use base64::prelude::*;
     signed_times::put_history(tx, &signed.member_id, BASE64_STANDARD.encode(&signed.raw));
 }
 
-/// Checks that the path of a request names the proposal in the signed header.
+/// Checks that the proposal ID in the request path matches the ID in the signed header.
 fn check_signed_id(signed: &Signed, proposal_id: &str) -> Result {
     stored::check("proposal", proposal_id)?;
     if signed.proposal_id.as_deref() == Some(proposal_id) {
@@ -67,20 +67,21 @@ fn check_signed_id(signed: &Signed, proposal_id: &str) -> Result {
     ))
 }
 
-/// Whether the proposal of a request is open.
+/// Returns whether the proposal that a signed request refers to is open.
 ///
 /// # Errors
-/// 500 if its record is damaged.
+/// Returns 500 if the proposal's record is corrupt.
 pub fn is_open(tx: &mut Tx, signed: &Signed) -> Result<bool> {
     let info = ProposalInfo::read(tx, signed.proposal_id.as_deref().unwrap_or_default())?;
     Ok(info.is_some_and(|info| info.state == ProposalState::Open))
 }
 
-/// `POST /gov/members/proposals/{proposalId}:withdraw`: withdraws an open proposal. Repeatable.
+/// Handles `POST /gov/members/proposals/{proposalId}:withdraw`, which withdraws an open proposal. The request is
+/// idempotent.
 ///
 /// # Errors
-/// 400 `InvalidResourceName`, 404 `ProposalNotFound` (D6), 403 `AuthorizationFailed` for others than the proposer, 400
-/// `ProposalNotOpen`.
+/// 400 `InvalidResourceName`, 404 `ProposalNotFound` (D6), 403 `AuthorizationFailed` if the signer is not the proposer,
+/// 400 `ProposalNotOpen`.
 pub fn withdraw(tx: &mut Tx, signed: &Signed, proposal_id: &str) -> Result<Output> {
     check_signed_id(signed, proposal_id)?;
     let mut info = ProposalInfo::existing(tx, proposal_id)?;
@@ -158,22 +159,21 @@ pub struct Proposals {
     value: Vec<Proposal>,
 }
 
-/// Writes the record of a proposal again, so that the transaction counts as a decision about it.
+/// Rewrites a proposal's record unchanged, so that the transaction counts as a decision about that proposal.
 fn rewrite(tx: &mut Tx, proposal_id: &str) {
     if let Some(record) = tx.get(tables::PROPOSALS_INFO, proposal_id.as_bytes()) {
         tx.put(tables::PROPOSALS_INFO, proposal_id.as_bytes().to_vec(), record);
     }
 }
 
-/// Reads the text of a proposal.
 fn text(tx: &mut Tx, proposal_id: &str) -> Result<String> {
     stored::text(tx, tables::PROPOSALS, proposal_id.as_bytes()).ok_or_else(|| not_found(proposal_id))
 }
 
-/// `GET /gov/members/proposals`: all proposals, including resolved ones (D5).
+/// Handles `GET /gov/members/proposals`, which lists all proposals, including resolved proposals (D5).
 ///
 /// # Errors
-/// 500 if a record is damaged.
+/// Returns 500 if a record is corrupt.
 pub fn list(tx: &mut Tx) -> Result<Output<Proposals>> {
     let mut value = Vec::new();
     for (id, record) in tx.entries(tables::PROPOSALS_INFO) {
@@ -183,7 +183,7 @@ pub fn list(tx: &mut Tx) -> Result<Output<Proposals>> {
     Ok(answer(&Proposals { value }))
 }
 
-/// `GET /gov/members/proposals/{proposalId}`
+/// Handles `GET /gov/members/proposals/{proposalId}`.
 ///
 /// # Errors
 /// 400 `InvalidResourceName`, 404 `ProposalNotFound`.
@@ -193,7 +193,7 @@ pub fn get(tx: &mut Tx, proposal_id: &str) -> Result<Output<Proposal>> {
     Ok(info.answer(proposal_id))
 }
 
-/// `GET /gov/members/proposals/{proposalId}/actions`: the signed text of the proposal, unchanged.
+/// Handles `GET /gov/members/proposals/{proposalId}/actions`, which returns the proposal exactly as it was signed.
 ///
 /// # Errors
 /// 400 `InvalidResourceName`, 404 `ProposalNotFound`.
@@ -205,7 +205,7 @@ pub fn actions(tx: &mut Tx, proposal_id: &str) -> Result<Output> {
     Ok(Output::new(200, Body::Raw(text)))
 }
 
-/// `GET /gov/members/proposals/{proposalId}/ballots/{memberId}`: the text of a ballot.
+/// Handles `GET /gov/members/proposals/{proposalId}/ballots/{memberId}`, which returns the script of a member's ballot.
 ///
 /// # Errors
 /// 400 `InvalidResourceName`, 404 `ProposalNotFound` or `VoteNotFound`.
@@ -225,7 +225,8 @@ pub fn ballot(tx: &mut Tx, proposal_id: &str, member_id: &str) -> Result<Output>
     Ok(Output::new(200, Body::JavaScript(ballot.clone())))
 }
 
-/// `GET /gov/proposals/{proposalId}` of CCF's classic API (D1): the record with all ballots.
+/// Handles `GET /gov/proposals/{proposalId}` from CCF's classic API (D1), which returns the proposal record with all
+/// its ballots.
 ///
 /// # Errors
 /// 404 `ProposalNotFound`.

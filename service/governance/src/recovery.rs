@@ -1,8 +1,8 @@
-//! Recovery of a service from its ledger, with a new service identity.
+//! Disaster recovery of a service from its ledger, under a new service identity.
 //!
-//! [`begin()`] writes the first transaction of the recovered service. Members then vote with
-//! `transition_service_to_open` and submit their recovery shares ([`submit_share`]). These give the ledger secret with
-//! which the node reads the private tables, and [`complete()`] opens the service. [`status()`] describes all recoveries.
+//! [`begin()`] writes the recovered service's first transaction. Members then vote for `transition_service_to_open` and
+//! submit their recovery shares ([`submit_share`]). The shares yield the ledger secret that the node needs to read the
+//! private tables, and [`complete()`] opens the service. [`status()`] describes all recoveries.
 
 mod acknowledgements;
 mod endorsement;
@@ -42,8 +42,8 @@ pub(crate) use submit::{is_same, keep as keep_request};
 
 pub(crate) use acknowledgements::{confirm, note_ballot};
 
-/// Table of the signed requests by which members opened a recovered service, as proof for clients:
-/// `<proposalId>.<memberId>.<proposal|ballot>` to JSON with the COSE_Sign1 message.
+/// Table of the signed requests with which members opened a recovered service, retained as proof for clients. It maps
+/// `<proposalId>.<memberId>.<proposal|ballot>` to a JSON record that contains the COSE_Sign1 message.
 pub const REQUESTS: &str = "public:cgs.recovery_requests";
 
 /// A member's recovery share, encrypted with the member's encryption key.
@@ -57,12 +57,13 @@ pub struct EncryptedShare {
     member_id: String,
 }
 
-/// `GET /gov/recovery/encrypted-shares/{memberId}`: the member's current recovery share, encrypted with the member's
-/// key.
+/// Handles `GET /gov/recovery/encrypted-shares/{memberId}`, which returns the member's current recovery share,
+/// encrypted with the member's key.
 ///
 /// # Errors
-/// 400 `InvalidResourceName`; 404 `ResourceNotFound` for a member without a share; 500 before the service is opened, as
-/// in CCF.
+/// - 400 `InvalidResourceName`.
+/// - 404 `ResourceNotFound` if the member has no share.
+/// - 500 if the service has not been opened yet, as in CCF.
 pub fn encrypted_share(tx: &mut Tx, member_id: &str) -> Result<Output<EncryptedShare>, ApiError> {
     stored::check("member", member_id)?;
     let Some(stored) = tx.get(tables::RECOVERY_SHARES, &UNIT_KEY) else {
@@ -80,27 +81,28 @@ pub fn encrypted_share(tx: &mut Tx, member_id: &str) -> Result<Output<EncryptedS
     }))
 }
 
-/// Contents of the first transaction of a recovered service.
+/// Inputs for the first transaction of a recovered service.
 #[derive(Debug, Clone)]
 pub struct BeginInput {
-    /// The node that recovers the service.
+    /// The node that performs the recovery.
     pub node: GenesisNode,
-    /// The certificate of the new service identity, PEM.
+    /// The new service certificate, in PEM.
     pub service_certificate: String,
-    /// Data attached by the operator; `None` keeps the earlier ones.
+    /// Arbitrary data that the operator attaches to the service. `None` keeps the previous data.
     pub service_data: Option<Value>,
-    /// The id of this transaction.
+    /// The ID of the recovery's first transaction.
     pub tx_id: TxId,
 }
 
-/// Writes the first transaction of a recovered service. Its base is the state after the last signature of the earlier
-/// service, public tables only.
+/// Writes the first transaction of a recovered service. The base state of `tx` must be the public tables as of the
+/// previous service's last signature.
 ///
-/// The earlier nodes are removed with their certificates, as in CCF: none of them can come back. The join policy gets
-/// the claims of the new node, where it has no rule for them.
+/// As in CCF, the previous nodes and their certificates are removed, so none of them can rejoin. The new node's claims
+/// are added to the join policy wherever the policy has no rule for them.
 ///
 /// # Errors
-/// [`GovernanceError::Recovery`] if the service cannot be recovered from this state; [`GovernanceError::Stored`].
+/// Returns [`GovernanceError::Recovery`] if the service cannot be recovered from this state, or
+/// [`GovernanceError::Stored`] for an invalid record.
 pub fn begin(tx: &mut Tx, input: &BeginInput) -> Result {
     let earlier = service::record(tx)?;
     check(tx, &earlier, input)?;
@@ -130,17 +132,18 @@ pub fn begin(tx: &mut Tx, input: &BeginInput) -> Result {
     Ok(())
 }
 
-/// Checks that a recovery can begin from a state: that [`begin()`] refuses no new identity.
+/// Checks that a recovery can start from this state, meaning that [`begin()`] would succeed with any new service
+/// identity.
 ///
 /// # Errors
-/// As [`begin()`].
+/// See [`begin()`].
 pub fn check_recoverable(tx: &mut Tx) -> Result {
     let earlier = service::record(tx)?;
     check_shares(tx, &earlier)?;
     last_signed_root(tx).map(drop)
 }
 
-/// Checks that the recovered service has a new identity, and that members can open it.
+/// Checks that the recovered service has a new identity and that the members will be able to open it.
 fn check(tx: &mut Tx, earlier: &ServiceInfo, input: &BeginInput) -> Result {
     check_shares(tx, earlier)?;
     let refuse = |why: String| Err(GovernanceError::Recovery(why));
@@ -154,7 +157,7 @@ fn check(tx: &mut Tx, earlier: &ServiceInfo, input: &BeginInput) -> Result {
     }
 }
 
-/// Checks that members hold shares of the secrets: the earlier service was open.
+/// Checks that the previous service was open, so that members hold recovery shares for its secrets.
 fn check_shares(tx: &mut Tx, earlier: &ServiceInfo) -> Result {
     let refuse = |why: String| Err(GovernanceError::Recovery(why));
     if earlier.status == ServiceStatus::Opening || !tx.has(tables::RECOVERY_SHARES, &UNIT_KEY) {
@@ -170,7 +173,8 @@ fn check_shares(tx: &mut Tx, earlier: &ServiceInfo) -> Result {
     Ok(())
 }
 
-/// Returns the Merkle root in the last signature, which must end the ledger of the earlier service.
+/// Returns the Merkle root from the previous service's last signature, which must be the final transaction in its
+/// ledger.
 fn last_signed_root(tx: &mut Tx) -> Result<String> {
     let last = tx.base().tx_id();
     let signature: Option<Value> = stored::single(tx, tables::SIGNATURES)?;
@@ -195,7 +199,7 @@ fn replace_nodes(tx: &mut Tx, node: &GenesisNode) {
         node.id.clone(),
         node.endorsed_certificate.clone(),
     );
-    // The voted join policy stays as strict as it is.
+    // Never overwrite an existing entry, so that the join policy that the members voted for is not weakened.
     for (table, key, value) in &node.join_policy {
         if !tx.has(table, key) {
             tx.put(table, key.clone(), value.clone());
@@ -203,27 +207,29 @@ fn replace_nodes(tx: &mut Tx, node: &GenesisNode) {
     }
 }
 
-/// Label from which the IV for the earlier secret is derived.
+/// Label used to derive the IV for encrypting the previous ledger secret.
 const IV_LABEL: &[u8] = b"earlier ledger secret of a recovery";
 
-/// Inputs of the transaction that opens a recovered service.
+/// Inputs for the transaction that opens a recovered service.
 pub struct CompleteInput<'a> {
-    /// All ledger secrets. The latest is that of this recovery, in use since its first transaction.
+    /// All ledger secrets. The latest secret belongs to this recovery and has been in use since the recovery's first
+    /// transaction.
     pub secrets: &'a LedgerSecrets,
-    /// The key of the new service identity, which endorses the earlier one.
+    /// The new service key, which endorses the previous service identity.
     pub service_key: &'a SigningKey,
-    /// Random bytes for the recovery shares of this transaction; never to be reused for another.
+    /// Random seed for the recovery shares issued in this transaction. It must never be reused in another transaction.
     pub share_seed: &'a [u8; 32],
-    /// Time of the endorsement: seconds since 1970.
+    /// Time of the identity endorsement, in Unix seconds.
     pub now: i64,
 }
 
-/// Opens a recovered service whose private tables were read. The caller must close the ledger chunk and write a snapshot
-/// with this transaction.
+/// Opens a recovered service once its private tables have been read. The caller must close the ledger chunk and write a
+/// snapshot with this transaction.
 ///
 /// # Errors
-/// [`GovernanceError::Status`] unless the service waits for recovery shares; [`GovernanceError::Recovery`] for other
-/// secrets than those of this recovery; [`GovernanceError::Shares`]; [`GovernanceError::Stored`].
+/// - [`GovernanceError::Status`] unless the service is waiting for recovery shares.
+/// - [`GovernanceError::Recovery`] if the secrets do not belong to this recovery.
+/// - [`GovernanceError::Shares`] or [`GovernanceError::Stored`].
 pub fn complete(tx: &mut Tx, input: &CompleteInput<'_>) -> Result {
     let info = service::record(tx)?;
     if info.status != ServiceStatus::WaitingForRecoveryShares {
@@ -264,7 +270,7 @@ pub fn complete(tx: &mut Tx, input: &CompleteInput<'_>) -> Result {
     Ok(())
 }
 
-/// Returns the id of the first transaction of the recovered service.
+/// Returns the ID of the recovered service's first transaction.
 fn created(info: &ServiceInfo) -> Result<TxId> {
     let created = info
         .current_service_create_txid
@@ -274,7 +280,7 @@ fn created(info: &ServiceInfo) -> Result<TxId> {
         .ok_or_else(|| GovernanceError::stored(tables::SERVICE_INFO, "current_service_create_txid is not VIEW.SEQNO"))
 }
 
-/// Returns the secrets before and since the recovery.
+/// Returns the ledger secret from just before the recovery and the secret introduced by the recovery.
 fn last_two(secrets: &LedgerSecrets, created: TxId) -> Result<(&Secret, &Secret)> {
     let before = created.seqno.checked_sub(1).and_then(|seqno| secrets.for_seqno(seqno));
     let latest = secrets.latest().filter(|latest| latest.version() == created.seqno);
@@ -284,8 +290,8 @@ fn last_two(secrets: &LedgerSecrets, created: TxId) -> Result<(&Secret, &Secret)
     })
 }
 
-/// Carries out `transition_service_to_open` for a recovered service: from now on it takes recovery shares. Both
-/// identities must be those of this recovery.
+/// Executes `transition_service_to_open` for a recovered service, which then starts to accept recovery shares. The
+/// previous and next identities must both match this recovery.
 pub(crate) fn accept_shares(tx: &mut Tx, info: ServiceInfo, previous: Option<&str>, next: &str) -> Result {
     let earlier: Option<String> = stored::single(tx, tables::SERVICE_PREVIOUS_SERVICE_IDENTITY)?;
     let (Some(earlier), Some(previous)) = (earlier, previous) else {
@@ -315,7 +321,8 @@ pub(crate) fn accept_shares(tx: &mut Tx, info: ServiceInfo, previous: Option<&st
     Ok(())
 }
 
-/// Checks that a change of the configuration during a recovery keeps the threshold, which the issued shares have.
+/// Checks that a configuration change during a recovery leaves the recovery threshold unchanged, because the existing
+/// shares were issued for that threshold.
 pub(crate) fn check_threshold(tx: &mut Tx) -> Result {
     let threshold = service::recovery_threshold(tx)?;
     let mut before = Tx::new(tx.base().clone());
@@ -329,8 +336,8 @@ pub(crate) fn check_threshold(tx: &mut Tx) -> Result {
     })
 }
 
-/// Returns the content of `GET /node/service/recoveries`: `{"recoveries": […], "rehearsals"?: {…}}`, the recoveries oldest first, and the
-/// time of the last rehearsal of each member.
+/// Returns the body of `GET /node/service/recoveries`, `{"recoveries": […], "rehearsals"?: {…}}`. It lists the
+/// recoveries, oldest first, and the time of each member's last recovery drill.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`]
@@ -361,8 +368,8 @@ pub fn status(tx: &mut Tx) -> Result<Value> {
     Ok(status)
 }
 
-/// Describes the shares of the current recovery: how many are needed, the members who hold one, those among them whose
-/// share alone is sufficient, and those who have submitted theirs.
+/// Describes the shares in the current recovery: how many are needed, which members hold a share, which members' shares
+/// are sufficient on their own, and which members have submitted their shares.
 fn shares(tx: &mut Tx) -> Result<Value> {
     let holders: Vec<String> = submit::issued(tx)?.encrypted_shares.into_keys().collect();
     let mut owners = Vec::new();

@@ -19,31 +19,32 @@ use crate::{
     stored,
 };
 
-/// Table of the digests of the current recovery shares, with which a wrong share is refused: one JSON object, member id
-/// to hex.
+/// Table of the digests of the current recovery shares, used to reject wrong shares. It holds a single JSON object that
+/// maps member IDs to hex digests.
 pub const SHARE_DIGESTS: &str = "public:cgs.recovery_share_digests";
 
-/// Table of what proves that a member has opened its recovery share: one JSON object, member id to hex. A proof is its preimage.
+/// Table of the digests against which recovery drill proofs are checked. It holds a single JSON object that maps member
+/// IDs to hex digests, and a valid proof is the preimage of the member's digest.
 pub const SHARE_PROOFS: &str = "public:cgs.recovery_share_proofs";
 
-/// Label of the digests of shares.
+/// Domain separation label for recovery share digests.
 const DIGEST_LABEL: &[u8] = b"cgs recovery share\0";
 
-/// Issues new recovery shares to the active recovery members (CCF, `recovery_shares`).
+/// Issues new recovery shares to the active recovery members (`recovery_shares` in CCF).
 pub(crate) fn issue(tx: &mut Tx, context: &ServiceContext<'_>) -> Result {
     let latest = latest(tx, context);
     issue_for(tx, latest, context.share_seed)
 }
 
-/// Issues new recovery shares after one more holder has become active. There may be a higher threshold then.
+/// Reissues the recovery shares after another share holder becomes active, which may also raise the recovery threshold.
 pub(crate) fn issue_to_more(tx: &mut Tx, context: &ServiceContext<'_>) -> Result {
     let holders = Holders::of(tx)?.participants.len();
     service::raise_threshold(tx, holders)?;
     issue(tx, context)
 }
 
-/// Issues new recovery shares that unwrap the ledger secret `latest`, and records their digests. The random bytes of
-/// `share_seed` must not be used for another transaction.
+/// Issues new recovery shares that protect the ledger secret `latest`, and records their digests. `share_seed` must not
+/// be reused in another transaction.
 pub(crate) fn issue_for(tx: &mut Tx, latest: &AesKey, share_seed: &[u8; 32]) -> Result {
     let holders = Holders::of(tx)?;
     let threshold = holders.threshold(service::recovery_threshold(tx)?);
@@ -70,22 +71,25 @@ pub(crate) fn issue_for(tx: &mut Tx, latest: &AesKey, share_seed: &[u8; 32]) -> 
     Ok(())
 }
 
-/// Returns the digest that identifies a share. It reveals nothing about it, since a share has 310 random bits.
+/// Returns the digest that identifies a recovery share. The digest does not reveal the share, because a share contains
+/// 310 random bits.
 pub(crate) fn digest(share: &[u8]) -> String {
     hex::encode(sha256_parts(&[DIGEST_LABEL, share]))
 }
 
-/// Returns the digests of the current recovery shares by member, unless an earlier version issued these shares.
+/// Returns the digests of the current recovery shares by member ID, or `None` if an older version of cgs issued the
+/// shares.
 pub(crate) fn digests(tx: &mut Tx) -> Result<Option<BTreeMap<String, String>>> {
     issued_with_shares(tx, SHARE_DIGESTS)
 }
 
-/// Returns what proves that members have opened their current recovery shares, unless an earlier version issued these shares.
+/// Returns the digests of the expected recovery drill proofs by member ID, or `None` if an older version of cgs issued
+/// the current shares.
 pub(crate) fn expected_proofs(tx: &mut Tx) -> Result<Option<BTreeMap<String, String>>> {
     issued_with_shares(tx, SHARE_PROOFS)
 }
 
-/// Returns a record if it was written together with the current recovery shares.
+/// Returns the record in `table`, but only if it was written in the same transaction as the current recovery shares.
 fn issued_with_shares(tx: &mut Tx, table: &'static str) -> Result<Option<BTreeMap<String, String>>> {
     let issued = tx.written(tables::RECOVERY_SHARES, &UNIT_KEY);
     let is_current = issued.is_some() && tx.written(table, &UNIT_KEY) == issued;
@@ -96,8 +100,9 @@ fn issued_with_shares(tx: &mut Tx, table: &'static str) -> Result<Option<BTreeMa
     }
 }
 
-/// Checks that a service can issue recovery shares: it has enough active recovery members for the threshold, with usable
-/// keys. Each start of an open service issues shares, and so does the end of a recovery; both fail otherwise.
+/// Checks that the service can issue recovery shares, which requires enough active recovery members with usable keys to
+/// meet the threshold. Restarting an open service and completing a recovery both issue shares, and would otherwise
+/// fail.
 ///
 /// # Errors
 /// [`GovernanceError::Shares`]
@@ -107,7 +112,7 @@ pub(crate) fn check(tx: &mut Tx) -> Result {
     }
     let holders = Holders::of(tx)?;
     let threshold = holders.threshold(service::recovery_threshold(tx)?);
-    // A trial run with a dummy secret.
+    // Do a dry run with a dummy secret.
     ledger::shares::split(&[0; 32], threshold, holders.participants.len())?;
     holders
         .participants
@@ -116,13 +121,13 @@ pub(crate) fn check(tx: &mut Tx) -> Result {
         .try_for_each(|(id, key)| encrypt(id, key, &[]).map(drop))
 }
 
-/// Derives a seed for each ledger secret. A transaction may issue shares twice, before and after a rekey, and must not
-/// use the same wrapping key for both secrets.
+/// Derives a separate seed for each ledger secret. A transaction can issue shares twice, before and after a rekey, and
+/// must not use the same wrapping key for both secrets.
 fn seed(latest: &AesKey, share_seed: &[u8; 32]) -> Zeroizing<[u8; 32]> {
     Zeroizing::new(hmac_sha256(share_seed, latest.as_bytes()))
 }
 
-/// Ids and encryption keys of the recovery members, ordered by id.
+/// The IDs and encryption keys of the active recovery members, ordered by ID.
 #[derive(Default)]
 struct Holders {
     participants: Vec<(String, String)>,
@@ -150,7 +155,8 @@ impl Holders {
         Ok(holders)
     }
 
-    /// Returns the number of shares needed. Without participants it is 1, since each owner holds the whole secret.
+    /// Returns the number of shares needed for a recovery. If there are no participants, this is 1, because each owner
+    /// holds the whole secret.
     fn threshold(&self, configured: u64) -> usize {
         if self.participants.is_empty() {
             1
@@ -166,8 +172,8 @@ fn encrypt(id: &str, key: &str, share: &[u8]) -> Result<String> {
         .map_err(|why| GovernanceError::Shares(format!("encryption key of member m[{id}]: {why}")))
 }
 
-/// Returns the seqno of the record that contains the previous ledger secret, from which a recovery continues along the
-/// chain. A record of this transaction has no seqno yet and is not referenced, as in CCF.
+/// Returns the seqno of the record that contains the previous ledger secret, from which a recovery follows the chain of
+/// secrets. As in CCF, a record written by this transaction is not referenced, because it has no seqno yet.
 fn previous_secret_stored_version(tx: &mut Tx) -> Result<Option<u64>> {
     if tx.writes().get(HISTORICAL, &UNIT_KEY).is_some() {
         return Ok(None);

@@ -1,8 +1,9 @@
-//! Rekey, as in CCF: the ledger is encrypted with a new secret from the next transaction on.
+//! Ledger rekeying, as in CCF. After a rekey, the ledger is encrypted with a new secret, starting with the next
+//! transaction.
 //!
-//! The transaction of the rekey, still encrypted with the old secret, contains the old secret encrypted with the new
-//! one. A holder of only the old secret, such as a removed member, therefore cannot read later transactions, while a
-//! holder of the new secret can decrypt the whole ledger.
+//! The rekey transaction is still encrypted with the old secret, and contains the old secret encrypted with the new
+//! secret. Anyone who holds only the old secret, such as a removed member, therefore cannot read later transactions,
+//! while a holder of the new secret can decrypt the whole ledger.
 
 use base64::prelude::*;
 use crypto::{AesKey, hmac_sha256};
@@ -22,13 +23,13 @@ use crate::{
     stored,
 };
 
-/// Label from which the IV for the previous secret is derived.
+/// Label used to derive the IV for encrypting the previous ledger secret.
 const IV_LABEL: &[u8] = b"previous ledger secret";
 
-/// Introduces the next ledger secret. A repeated rekey in the same transaction has no effect.
+/// Switches the ledger to the next secret. A second rekey in the same transaction has no effect.
 ///
-/// The record omits the version of the new secret, which means the seqno after the record's own. So the seqno of this
-/// transaction need not be known yet.
+/// The record omits the new secret's version, which then defaults to the seqno after the record's own. This
+/// transaction's seqno therefore does not need to be known yet.
 pub(crate) fn rekey(tx: &mut Tx, context: &ServiceContext<'_>) -> Result<Vec<NodeEffect>> {
     let status = service::status(tx)?;
     if status != ServiceStatus::Open {
@@ -45,10 +46,10 @@ pub(crate) fn rekey(tx: &mut Tx, context: &ServiceContext<'_>) -> Result<Vec<Nod
     Ok(vec![NodeEffect::Rekey(context.next_secret.clone())])
 }
 
-/// Introduces the next ledger secret in the record of a restart, whatever the status of the service.
+/// Switches to the next ledger secret in the transaction that records a restart, regardless of the service status.
 ///
 /// # Errors
-/// A stored record is invalid, or the shares cannot be issued.
+/// Fails if a stored record is invalid or the recovery shares cannot be issued.
 pub fn rekey_at_restart(tx: &mut Tx, context: &ServiceContext<'_>) -> Result {
     introduce(tx, context)?;
     if service::status(tx)? == ServiceStatus::Open {
@@ -70,16 +71,18 @@ fn introduce(tx: &mut Tx, context: &ServiceContext<'_>) -> Result {
     send_to_nodes(tx, next)
 }
 
-/// Derives the IV. Each attempt at a decision has its own seed, so a key is never used twice with the same IV.
+/// Derives the IV for encrypting the previous secret. Each execution attempt has a fresh seed, so a key is never used
+/// twice with the same IV.
 fn iv(context: &ServiceContext<'_>) -> [u8; 12] {
     let digest = hmac_sha256(context.share_seed, IV_LABEL);
     digest.first_chunk().copied().unwrap_or_default()
 }
 
-/// Records the next secret for each trusted node, encrypted with the node's key. Nodes without such a key are skipped.
+/// Stores the next ledger secret for each trusted node, encrypted with that node's key. Nodes without an encryption key
+/// are skipped.
 ///
 /// # Errors
-/// A record of a node is invalid.
+/// Fails if a node's record is invalid.
 pub fn send_to_nodes(tx: &mut Tx, secret: &AesKey) -> Result {
     let mut sent = Map::new();
     for (id, info) in nodes::with_status(tx, "Trusted")? {

@@ -1,13 +1,14 @@
-//! The members' confirmation of a restart (D31).
+//! Members' confirmation of a service restart (D31).
 //!
-//! The host may have restored an earlier disk, or may run two copies of the service. A service with the resume mode
-//! `witnessed` therefore releases and changes nothing after a restart until all counted members have signed that the ledger
-//! contains the last transaction that they have seen. [`begin`] notes who must sign, [`witness`] takes a signature, and
-//! [`check`] is the guard.
+//! The host may have restored an older disk, or may be running two copies of the service. After a restart, a service in
+//! the `witnessed` resume mode therefore releases no keys and accepts no changes until every voting member has signed
+//! that the ledger contains the last transaction that the member saw. [`begin`] records which members must sign,
+//! [`witness`] accepts a signature, and [`check`] blocks requests until then.
 //!
-//! A member whose key is lost never signs. The service stops waiting for it as soon as all others have decided to remove it (D43).
-//! The host could have undone the last requests of this member alone, such as a withdrawn consent, so the application releases
-//! nothing that belongs to it before it has signed or left. No clock has a part in this.
+//! A member that has lost its key can never sign, so the service stops waiting for it as soon as all other members have
+//! decided to remove it (D43). The host could have rolled back only that member's last requests, such as a withdrawal
+//! of consent, so the application releases nothing that belongs to the member until it has signed or left. None of this
+//! depends on a clock.
 
 use base64::prelude::*;
 use bytes::Bytes;
@@ -32,17 +33,19 @@ use crate::{
     stored::{self, answer},
 };
 
-/// Member of a record in `nodes.info`: whether the node keeps its key for ledger secrets over a restart.
+/// Field of a `nodes.info` record that states whether the node keeps its encryption key for ledger secrets across
+/// restarts.
 pub const KEEPS_KEY: &str = "keeps_encryption_key";
-/// Member of a record in [`RESUMES`]: the new ledger secret, encrypted with the previous one.
+/// Field of a [`RESUMES`] record that holds the new ledger secret, encrypted with the previous secret.
 pub const CARRIED: &str = "carriedSecret";
 
-/// A record of [`RESUME_WITNESSES`].
+/// A member's pending or completed restart confirmation, as stored in [`RESUME_WITNESSES`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Witness {
-    /// The key of the restart in [`RESUMES`].
+    /// The restart's key in [`RESUMES`].
     pub counter: u64,
-    /// The signed request, a COSE_Sign1 message in base64.
+    /// The member's signed confirmation as a base64-encoded COSE_Sign1 message, or `None` if the member has not signed
+    /// yet.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub request: Option<String>,
 }
@@ -55,31 +58,33 @@ pub struct Confirmations {
     signed: Vec<String>,
 }
 
-/// The result of a signature.
+/// The result of handling a member's restart confirmation.
 #[derive(Debug, PartialEq)]
 pub struct Witnessed {
-    /// The response: who has signed, and who must.
+    /// The HTTP response, which lists the members that have signed and the members that still must sign.
     pub output: Output,
-    /// Whether this was the last signature that the service waited for.
+    /// Whether this was the last signature that the service was waiting for.
     pub completed: bool,
 }
 
-/// The confirmation of the last restart.
+/// The status of the members' confirmation of the last restart.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Confirmation {
-    /// The key of the restart in [`RESUMES`].
+    /// The restart's key in [`RESUMES`].
     pub counter: u64,
     /// The JSON object that members sign.
     pub statement: Value,
-    /// The members whose signatures are missing, ordered by id.
+    /// The members that have not signed yet, ordered by ID.
     pub awaited: Vec<String>,
-    /// Those of them for whom the service does not wait, since all others are removing them.
+    /// The members that have not signed but for which the service does not wait, because all other members are removing
+    /// them.
     pub leaving: Vec<String>,
-    /// The members who have signed, ordered by id.
+    /// The members that have signed, ordered by ID.
     pub signed: Vec<String>,
 }
 
-/// Notes that all active members whose vote counts must confirm the restart with this counter. Returns their number.
+/// Records that every voting member must confirm the restart identified by `counter`. Returns the number of those
+/// members.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`]
@@ -95,12 +100,14 @@ pub fn begin(tx: &mut Tx, counter: u64) -> Result<usize> {
     Ok(members.len())
 }
 
-/// `POST /gov/resume/members/{memberId}:witness`: a member confirms the restart. Repeated requests write nothing: every
-/// reader of the ledger can send one.
+/// Handles `POST /gov/resume/members/{memberId}:witness`, in which a member confirms a restart. Duplicate requests
+/// write nothing, because anyone who can read the ledger can replay them.
 ///
 /// # Errors
-/// 400 `InvalidAuthenticationInfo` if the path names another member, `InvalidInput`, or `ResumeMismatch` if the statement is
-/// about another restart; 403 `ServiceNotResuming` if this member need not sign.
+/// - 400 `InvalidAuthenticationInfo` if the path specifies another member.
+/// - 400 `InvalidInput`.
+/// - 400 `ResumeMismatch` if the statement is about another restart.
+/// - 403 `ServiceNotResuming` if this member does not need to sign.
 pub fn witness(tx: &mut Tx, signed: &Signed, member_id: &str) -> Result<Witnessed, ApiError> {
     signed.check_signer(member_id)?;
     let row: Option<Witness> = stored::json(tx, RESUME_WITNESSES, member_id.as_bytes())?;
@@ -132,10 +139,11 @@ pub fn witness(tx: &mut Tx, signed: &Signed, member_id: &str) -> Result<Witnesse
     })
 }
 
-/// Returns whether a confirmation has no effect: it is about another restart, repeated, or of a member who need not sign.
+/// Returns whether a restart confirmation would have no effect, because it is about another restart, is a duplicate, or
+/// comes from a member that does not need to sign.
 ///
 /// # Errors
-/// 500 if a record is damaged.
+/// Returns 500 if a record is corrupt.
 pub fn is_known(tx: &mut Tx, signed: &Signed) -> Result<bool, ApiError> {
     let row: Option<Witness> = stored::json(tx, RESUME_WITNESSES, signed.member_id.as_bytes())?;
     let Some(row) = row.filter(|row| row.request.is_none()) else {
@@ -144,8 +152,8 @@ pub fn is_known(tx: &mut Tx, signed: &Signed) -> Result<bool, ApiError> {
     Ok(check_statement(&statement(tx, row.counter)?, &signed.payload).is_err())
 }
 
-/// Returns the members for whom the service waits, ordered by id: those whose signatures are missing, and whom the others are not
-/// removing.
+/// Returns the members whose restart confirmation the service is waiting for, ordered by ID. Members that the others
+/// are removing are excluded.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`]
@@ -158,8 +166,8 @@ pub fn awaited(tx: &mut Tx) -> Result<Vec<String>> {
     Ok(awaited)
 }
 
-/// Returns the members whose signatures are missing, ordered by id: those who are active and counted. Others may have been removed
-/// by vote since the restart.
+/// Returns the voting members that have not confirmed the restart, ordered by ID. Members that were removed by a vote
+/// since the restart are excluded.
 fn missing(tx: &mut Tx) -> Result<Vec<String>> {
     let mut missing = Vec::new();
     for (id, _) in rows(tx)?.into_iter().filter(|(_, row)| row.request.is_none()) {
@@ -170,10 +178,10 @@ fn missing(tx: &mut Tx) -> Result<Vec<String>> {
     Ok(missing)
 }
 
-/// Refuses whatever may rest on lost transactions, until the members have confirmed the restart.
+/// Fails until the members have confirmed the restart. Guards operations that could depend on lost transactions.
 ///
 /// # Errors
-/// 503 `ServiceResuming`; 500 if a record is damaged.
+/// Returns 503 `ServiceResuming` while confirmations are outstanding, or 500 if a record is corrupt.
 pub fn check(tx: &mut Tx) -> Result<(), ApiError> {
     let awaited = awaited(tx)?.len();
     if awaited == 0 {
@@ -189,13 +197,14 @@ pub fn check(tx: &mut Tx) -> Result<(), ApiError> {
     Err(ApiError::new(503, "ServiceResuming", message).with_header("retry-after", "5"))
 }
 
-/// Encrypts the ledger secret that a restart introduces with the previous one, for the record in [`RESUMES`]. `None` if all
-/// trusted nodes can decrypt it with their own keys.
+/// Encrypts the ledger secret introduced by a restart with the previous secret, for the record in [`RESUMES`]. Returns
+/// `None` if every trusted node can decrypt the new secret with its own key.
 ///
-/// Nodes of earlier releases did not keep these keys. The previous secret is on their disks.
+/// Nodes running older versions of cgs do not keep their encryption keys across restarts, but do have the previous
+/// secret on disk.
 ///
 /// # Errors
-/// A record of a node is invalid.
+/// Fails if a node's record is invalid.
 pub fn carry_secret(tx: &mut Tx, previous: &Secret, next: &AesKey) -> Result<Option<String>> {
     let trusted = nodes::with_status(tx, "Trusted")?;
     let keeps_key = |(_, info): &(String, Value)| info.get(KEEPS_KEY) == Some(&Value::Bool(true));
@@ -211,10 +220,11 @@ pub fn carry_secret(tx: &mut Tx, previous: &Secret, next: &AesKey) -> Result<Opt
     Ok(Some(BASE64_STANDARD.encode(blob)))
 }
 
-/// Decrypts the ledger secret in the record of a restart among these writes; `None` if there is none.
+/// Decrypts the new ledger secret carried in a restart record in `writes`. Returns `None` if `writes` carries no
+/// secret.
 ///
 /// # Errors
-/// It is damaged, or the previous secret is unknown.
+/// Fails if the record is corrupt or the previous secret is unknown.
 pub fn carried_secret(writes: &WriteSet, known: &LedgerSecrets) -> Result<Option<AesKey>, LedgerError> {
     let malformed = |why: &str| LedgerError::Malformed {
         field: RESUMES,
@@ -242,7 +252,7 @@ pub fn carried_secret(writes: &WriteSet, known: &LedgerSecrets) -> Result<Option
     Ok(Some(AesKey::from_bytes(bytes)?))
 }
 
-/// Returns the confirmation of the last restart; `None` if no member had to confirm it.
+/// Returns the confirmation status of the last restart, or `None` if no member had to confirm it.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`]
@@ -267,8 +277,8 @@ pub fn confirmation(tx: &mut Tx) -> Result<Option<Confirmation>> {
     }))
 }
 
-/// Builds the statement about a restart from its record. The record has a random nonce and the Merkle root of all earlier
-/// transactions, so no other restart has the same statement.
+/// Builds the statement that members sign to confirm a restart. The restart record contains a random nonce and the
+/// Merkle root of all preceding transactions, so the statement is unique to this restart.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`]
@@ -291,14 +301,16 @@ pub fn statement(tx: &mut Tx, counter: u64) -> Result<Value> {
     }))
 }
 
-/// Forgets the restart: a recovery is confirmed by the votes and shares of the members.
+/// Clears all restart confirmations. A recovery does not need them, because the members confirm it with their votes and
+/// shares.
 pub(crate) fn clear(tx: &mut Tx) {
     for (id, _) in tx.entries(RESUME_WITNESSES) {
         tx.remove(RESUME_WITNESSES, id);
     }
 }
 
-/// Forgets a member who becomes active: it has just acknowledged the state of the service.
+/// Removes the restart confirmation record of a member that is becoming active, because the member has just
+/// acknowledged the service state.
 pub(crate) fn forget(tx: &mut Tx, member_id: &str) {
     if tx.has(RESUME_WITNESSES, member_id.as_bytes()) {
         tx.remove(RESUME_WITNESSES, member_id.as_bytes().to_vec());

@@ -1,15 +1,16 @@
-//! How long the service has run since something began to wait.
+//! Tracks how long the service has been running since each waiting period started.
 //!
-//! The time that protects a member must not pass by a date: those who gain by it set clocks and sign requests. So the primary adds the
-//! time that it has run, by a clock that nobody sets, as long as something waits. Time in which no majority of the nodes was up does
-//! not count.
+//! A waiting period that protects a member must not depend on dates, because the members who would benefit from
+//! shortening it also set the clocks and sign the requests. Instead, while any wait is pending, the primary adds up its
+//! running time using a monotonic clock that cannot be set. Time during which the nodes have no quorum does not count.
 
 use kv::Tx;
 
 pub use crate::wait_counters::RUNNING_TIME;
 use crate::{Result, member_keys, proposals, stored, wait_counters::since};
 
-/// Adds the time that the service has run to all that waits, and forgets what waits no longer. Writes nothing without a change.
+/// Adds `seconds` of running time to every pending wait, and removes the records of waits that are no longer pending.
+/// Writes nothing if nothing changes.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`](crate::GovernanceError::Stored)

@@ -1,4 +1,4 @@
-//! Calls of the constitution, of ballots and of the program for joining nodes, within the limits of their request.
+//! Runs the constitution, ballots and the node join program within the resource limits of a request.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -26,16 +26,18 @@ use crate::{
 /// Module name of the constitution in stack traces, as in CCF.
 const CONSTITUTION_MODULE: &str = "public:ccf.gov.constitution[0]";
 
-/// Module name of the program that judges statements about joining nodes, as in CCF. All of them wait in one queue.
+/// Module name of the join program, which evaluates statements about joining nodes, as in CCF. It is also the caller
+/// name, so all join evaluations share one script queue.
 const JOIN_PROGRAM_MODULE: &str = "node_join_policy";
 
-/// Prefix of the tables that governance scripts may read and, in `apply`, write.
+/// Prefix of the tables that governance scripts may read, and that `apply` may also write.
 const GOVERNANCE: &str = "public:ccf.gov.";
 
-/// Prefix of the tables that governance scripts may read.
+/// Prefix of the internal tables, which governance scripts may read but not write.
 const INTERNAL: &str = "public:ccf.internal.";
 
-/// Prefixes of public tables that scripts must not write: those of CCF and of this service's own records.
+/// Prefixes of the public tables reserved for CCF's and this service's own records. Apart from the governance tables,
+/// scripts must not write to them.
 const RESERVED: [&str; 2] = ["public:ccf.", "public:cgs."];
 
 /// Value of `Retry-After` when all script hosts are busy.
@@ -43,24 +45,24 @@ const BUSY_RETRY_SECONDS: &str = "1";
 
 /// The engine and the time budget for the scripts of one request.
 pub struct Scripts<'a> {
-    /// The sandbox.
+    /// The sandbox that runs the scripts.
     pub engine: &'a dyn Engine,
-    /// Shared by all scripts of the request (D41).
+    /// The time budget shared by all of the request's scripts (D41).
     pub budget: Budget,
 }
 
-/// The request being decided.
+/// The request on whose behalf a script runs.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ScriptRequest<'a> {
     pub(crate) member_id: &'a str,
-    /// Signing time in seconds since 1970: the time of `Date` in scripts (D39).
+    /// The request's signing time, in Unix seconds. `Date` returns this time in scripts (D39).
     pub(crate) created_at: i64,
     /// Seed of `Math.random` in scripts (D39).
     pub(crate) seed: [u8; 32],
 }
 
 impl Scripts<'_> {
-    /// Calls `validate` or `resolve` of the constitution.
+    /// Calls a read-only function of the constitution, such as `validate` or `resolve`.
     pub(crate) fn constitution(
         &mut self,
         tx: &mut Tx,
@@ -72,7 +74,7 @@ impl Scripts<'_> {
         self.run(tx, request, module, function, arguments, None)
     }
 
-    /// Calls `apply` of the constitution, which may write tables and request certificates.
+    /// Calls the constitution's `apply`, which may write to tables and request certificates.
     pub(crate) fn apply(
         &mut self,
         tx: &mut Tx,
@@ -84,7 +86,8 @@ impl Scripts<'_> {
         self.run(tx, request, module, "apply", arguments, Some(context.issuer))
     }
 
-    /// Calls `vote` of a ballot, given as module name and text, for at most `share` of the budget.
+    /// Calls a ballot's `vote` function, allowing it at most `share` of the time budget. `module` holds the ballot's
+    /// module name and source.
     pub(crate) fn ballot(
         &mut self,
         tx: &mut Tx,
@@ -104,10 +107,11 @@ impl Scripts<'_> {
         outcome
     }
 
-    /// Calls `apply` of the program that judges statements about joining nodes. Returns its result, or the reason for its failure.
+    /// Calls the join program's `apply` to evaluate statements about a joining node. Returns the program's result, or
+    /// the reason why the program failed.
     ///
     /// # Errors
-    /// The service cannot run it now.
+    /// Fails if the service cannot currently run the program.
     pub(crate) fn join_program(
         &mut self,
         tx: &mut Tx,
@@ -157,7 +161,7 @@ impl Scripts<'_> {
     }
 }
 
-/// Returns module name and text of the constitution.
+/// Returns the constitution's module name and source.
 fn constitution_module(tx: &mut Tx) -> Result<(String, Arc<str>), ScriptFault> {
     let record = tx.get(tables::CONSTITUTION, &UNIT_KEY);
     let mut last = LAST_CONSTITUTION.lock().unwrap_or_else(PoisonError::into_inner);
@@ -172,11 +176,11 @@ fn constitution_module(tx: &mut Tx) -> Result<(String, Arc<str>), ScriptFault> {
     Ok((CONSTITUTION_MODULE.into(), text))
 }
 
-/// The constitution that was read last: its record, and the text in it. Parsing takes longer than most decisions, and all
-/// decisions of a process usually need the same one.
+/// Caches the most recently read constitution, as its raw record and its parsed source. Parsing takes longer than most
+/// decisions, and a process usually needs the same constitution for every decision.
 static LAST_CONSTITUTION: Mutex<Option<(Bytes, Arc<str>)>> = Mutex::new(None);
 
-/// Failure of a script.
+/// The ways in which running a script can fail.
 #[derive(Debug)]
 pub(crate) enum ScriptFault {
     /// The script failed, for example with an exception.
@@ -185,12 +189,13 @@ pub(crate) enum ScriptFault {
     Limit(ScriptFailure),
     /// The module does not compile or does not export the function.
     Unusable(String),
-    /// The service failed. The request must not be decided.
+    /// The service failed to run the script, so the request must remain undecided.
     Service(ApiError),
 }
 
 impl ScriptFault {
-    /// Returns the failure of `module`, or the error of the request if the service failed.
+    /// Converts the fault into a script failure attributed to `module`, or returns an API error if the service itself
+    /// failed.
     pub(crate) fn failure_of(self, module: &str) -> Result<ScriptFailure> {
         match self {
             Self::Script(failure) | Self::Limit(failure) => Ok(failure),
@@ -223,9 +228,9 @@ fn busy(error: &ScriptError) -> ApiError {
     ApiError::new(503, "TooManyPendingTransactions", error.to_string()).with_header("retry-after", BUSY_RETRY_SECONDS)
 }
 
-/// Adds the writes of a script to the transaction.
+/// Adds a script's writes to the transaction.
 ///
-/// Checks the tables again, since the sandbox's own check is not the only defence for the service's records.
+/// The table permissions are checked again here, so that the sandbox is not the only defence for the service's records.
 pub(crate) fn put_writes(tx: &mut Tx, writes: Vec<TableWrite>) -> Result<(), ScriptFault> {
     for TableWrite { table, key, value } in writes {
         let reserved = RESERVED.iter().any(|prefix| table.starts_with(prefix));
@@ -241,8 +246,8 @@ pub(crate) fn put_writes(tx: &mut Tx, writes: Vec<TableWrite>) -> Result<(), Scr
     Ok(())
 }
 
-/// A transaction as the tables of a script: governance and internal tables, without application and private ones. With
-/// an issuer, which only `apply` has, also serves certificate requests.
+/// Exposes a transaction to a script. The governance and internal tables are readable, while application and private
+/// tables are not. If `issuer` is set, which happens only for `apply`, certificate requests are served too.
 struct TxTables<'a> {
     tx: &'a mut Tx,
     issuer: Option<&'a dyn Issuer>,
@@ -300,10 +305,10 @@ impl Tables for TxTables<'_> {
     }
 }
 
-// Limits of scripts, as configured by vote.
+// Script resource limits, which members configure by vote.
 
-/// Returns the limits from `js_runtime_options`, clamped to those of the sandbox. A missing or invalid record means the
-/// defaults, so that members can always vote for a new one.
+/// Returns the limits from `js_runtime_options`, clamped to the range that the sandbox allows. A missing or invalid
+/// record yields the defaults, so that members can always vote to replace the record.
 pub(crate) fn limits(tx: &mut Tx) -> RuntimeLimits {
     let record: Option<Value> = stored::single(tx, tables::JS_RUNTIME_OPTIONS).ok().flatten();
     let option = |name: &str| {
@@ -319,7 +324,8 @@ pub(crate) fn limits(tx: &mut Tx) -> RuntimeLimits {
     )
 }
 
-/// Returns the time budget for the scripts of one request (D41): `base`, or more if configured by vote.
+/// Returns the time budget for all scripts in one request (D41). This is `base`, unless the members have voted for a
+/// higher limit.
 pub fn script_budget(tx: &mut Tx, base: Duration) -> Budget {
     let raised = limits(tx).time();
     Budget::new(if raised > RuntimeLimits::BASE.time() {
@@ -329,13 +335,13 @@ pub fn script_budget(tx: &mut Tx, base: Duration) -> Budget {
     })
 }
 
-/// Calls `features()` of the constitution, which names what it can do beyond the functions that every constitution has.
-/// Returns `None` if it does not export that function. `signed` is the request that needs to know.
+/// Calls the constitution's `features()`, which lists its capabilities beyond the functions that every constitution
+/// has. Returns `None` if the constitution does not export that function. `signed` is the request being handled.
 ///
-/// Only admission may depend on the result, since audits do not call this function.
+/// Only request admission may depend on the result, because audits do not call this function.
 ///
 /// # Errors
-/// 500 if the function fails; 503 if no script host is free.
+/// Returns 500 if the function fails, or 503 if no script host is available.
 pub fn features(tx: &mut Tx, signed: &Signed, scripts: &mut Scripts<'_>) -> Result<Option<Value>> {
     let request = ScriptRequest {
         member_id: &signed.member_id,

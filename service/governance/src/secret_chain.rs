@@ -6,12 +6,14 @@ use ledger::{secrets::HistoricalSecret, tables};
 
 use crate::ServiceContext;
 
-/// The table whose successive records form the chain: each contains the previous secret, encrypted with its successor.
+/// The table whose successive records form the chain of ledger secrets. Each record contains the previous secret,
+/// encrypted with its successor.
 pub(crate) const HISTORICAL: &str = tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET;
 
-/// Returns the secret in use after this transaction, which recovery shares must unwrap.
+/// Returns the ledger secret that is in use after this transaction, which is the secret that recovery shares must
+/// protect.
 ///
-/// Reads the chain, so that the transaction conflicts with a concurrent rekey.
+/// This reads the chain of secrets, so that the transaction conflicts with any concurrent rekey.
 pub(crate) fn latest<'a>(tx: &mut Tx, context: &ServiceContext<'a>) -> &'a AesKey {
     last_rekey(tx);
     if is_rekeyed(tx) {
@@ -21,12 +23,12 @@ pub(crate) fn latest<'a>(tx: &mut Tx, context: &ServiceContext<'a>) -> &'a AesKe
     }
 }
 
-/// Returns the seqno of the chain's last record before this transaction.
+/// Returns the seqno of the last record in the chain of ledger secrets before this transaction.
 pub(crate) fn last_rekey(tx: &mut Tx) -> Option<u64> {
     tx.written(HISTORICAL, &UNIT_KEY).map(|written| written.seqno)
 }
 
-/// Whether this transaction contains a rekey.
+/// Returns whether this transaction contains a rekey.
 pub(crate) fn is_rekeyed(tx: &Tx) -> bool {
     matches!(HistoricalSecret::in_writes(tx.writes()), Ok(Some(record)) if record.is_rekey())
 }

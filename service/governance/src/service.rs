@@ -1,4 +1,4 @@
-//! The service: status, configuration, constitution, and the API responses about them.
+//! The service's status, configuration and constitution, and the API responses that describe them.
 
 use crypto::Certificate;
 use handler::{ApiError, Body, Output, Query};
@@ -13,9 +13,9 @@ use crate::{
     stored::{self, answer},
 };
 
-/// Default maximum validity of certificates of nodes and the service, in days (CCF).
+/// Default maximum validity of node and service certificates, in days, as in CCF.
 pub const DEFAULT_MAXIMUM_VALIDITY_DAYS: u64 = 365;
-/// Default number of recent proposals kept for replay protection (CCF).
+/// Default number of recent proposals remembered for replay protection, as in CCF.
 pub const DEFAULT_RECENT_PROPOSALS: u64 = 100;
 
 /// The service's status (`service.info`).
@@ -33,47 +33,44 @@ pub enum ServiceStatus {
 }
 
 impl ServiceStatus {
-    /// Whether the service is being recovered: its private tables are not available yet.
+    /// Returns whether the service is being recovered, in which case its private tables are not available yet.
     #[must_use]
     pub fn is_recovering(self) -> bool {
         matches!(self, Self::Recovering | Self::WaitingForRecoveryShares)
     }
 }
 
-/// The record in `service.info`.
+/// The service's record in `service.info`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ServiceInfo {
-    /// Certificate of the service, PEM.
+    /// The service certificate, in PEM.
     pub cert: String,
     /// The transaction that created the service or began its most recent recovery.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub current_service_create_txid: Option<String>,
-    /// Seqno of the record of the previous identity.
+    /// Seqno of the transaction that wrote the previous service identity's record.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub previous_service_identity_version: Option<u64>,
-    /// Number of recoveries.
+    /// Number of times that the service has been recovered.
     #[serde(default)]
     pub recovery_count: u64,
-    /// Data attached by the operator.
+    /// Arbitrary data that the operator has attached to the service.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     pub service_data: Value,
-    /// Status.
     pub status: ServiceStatus,
 }
 
-/// The record in `service.config`. Missing settings have defaults.
+/// The service configuration, as stored in `service.config`. Missing settings take their default values.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceConfiguration {
-    /// Maximum validity of node certificates, in days.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub maximum_node_certificate_validity_days: Option<u64>,
-    /// Maximum validity of service certificates, in days.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub maximum_service_certificate_validity_days: Option<u64>,
-    /// Number of recent proposals kept for replay protection.
+    /// Number of recent proposals remembered for replay protection.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recent_cose_proposals_window_size: Option<u64>,
-    /// Not used here; preserved for CCF.
+    /// Unused by cgs, but preserved for compatibility with CCF.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reconfiguration_type: Option<String>,
     /// Number of recovery shares needed for a recovery.
@@ -81,29 +78,29 @@ pub struct ServiceConfiguration {
     pub recovery_threshold: u64,
 }
 
-/// Reads the record of the service.
+/// Reads the service's record from `service.info`.
 ///
 /// # Errors
-/// [`GovernanceError::Stored`], also if it is missing.
+/// Returns [`GovernanceError::Stored`] if the record is missing or invalid.
 pub fn record(tx: &mut Tx) -> Result<ServiceInfo> {
     stored::required(tx, tables::SERVICE_INFO)
 }
 
-/// Returns the seqno of the transaction that wrote the record before this one (CCF,
-/// `previous_service_identity_version`).
+/// Returns the seqno of the transaction that last wrote the service record, which a new record stores as
+/// `previous_service_identity_version`, as in CCF.
 pub(crate) fn record_seqno(tx: &mut Tx) -> Option<u64> {
     tx.written(tables::SERVICE_INFO, &UNIT_KEY).map(|written| written.seqno)
 }
 
-/// Returns the status of the service.
+/// Returns the service status.
 ///
 /// # Errors
-/// As [`record`].
+/// See [`record`].
 pub fn status(tx: &mut Tx) -> Result<ServiceStatus> {
     record(tx).map(|record| record.status)
 }
 
-/// Reads the configuration of the service.
+/// Reads the service configuration.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`]
@@ -115,11 +112,13 @@ pub(crate) fn recovery_threshold(tx: &mut Tx) -> Result<u64> {
     configuration(tx).map(|configuration| configuration.recovery_threshold)
 }
 
-/// Table with a record while the recovery threshold follows the number of share holders: neither the founders nor a vote have
-/// named one. The shipped constitution removes it with such a vote.
+/// Table that contains a record for as long as the recovery threshold tracks the number of share holders, that is,
+/// until the founding members or a vote set the threshold explicitly. The bundled constitution removes the record when
+/// a vote sets the threshold.
 pub const THRESHOLD_FOLLOWS: &str = "public:ccf.gov.recovery_threshold_follows";
 
-/// Raises the recovery threshold to a majority of `holders`, if it follows their number. Other members of the record are kept.
+/// Raises the recovery threshold to a majority of `holders`, if the threshold tracks the number of share holders. Other
+/// fields of the configuration are preserved.
 pub(crate) fn raise_threshold(tx: &mut Tx, holders: usize) -> Result {
     let majority = u64::try_from(holders / 2 + 1).unwrap_or(u64::MAX);
     if !tx.has(THRESHOLD_FOLLOWS, &UNIT_KEY) || majority <= recovery_threshold(tx)? {
@@ -135,15 +134,16 @@ pub(crate) fn raise_threshold(tx: &mut Tx, holders: usize) -> Result {
     Ok(())
 }
 
-/// Reads the text of the constitution.
+/// Reads the constitution's source code.
 ///
 /// # Errors
-/// [`GovernanceError::Stored`], also if it is missing.
+/// Returns [`GovernanceError::Stored`] if the record is missing or invalid.
 pub fn constitution_text(tx: &mut Tx) -> Result<String> {
     stored::required(tx, tables::CONSTITUTION)
 }
 
-/// Checks that a written service record still has the service's key. Otherwise the service could not start again.
+/// Checks that a rewritten service record still has a certificate for the service key. Otherwise, the service could not
+/// restart.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`]
@@ -193,10 +193,10 @@ struct Limits {
     recovery_threshold: u64,
 }
 
-/// `GET /gov/service/info`. `view_of` returns the view of an earlier transaction.
+/// Handles `GET /gov/service/info`. `view_of` returns the view of the transaction with a given seqno.
 ///
 /// # Errors
-/// 500 if a record is damaged.
+/// Returns 500 if a record is corrupt.
 pub fn info(tx: &mut Tx, view_of: &dyn Fn(u64) -> Option<u64>) -> Result<Output<Service>, ApiError> {
     let info = record(tx)?;
     let previous = info.previous_service_identity_version;
@@ -227,19 +227,20 @@ impl Limits {
     }
 }
 
-/// `GET /gov/service/constitution`
+/// Handles `GET /gov/service/constitution`.
 ///
 /// # Errors
-/// 404 `ResourceNotFound` if there is none.
+/// Returns 404 `ResourceNotFound` if there is no constitution.
 pub fn constitution(tx: &mut Tx) -> Result<Output, ApiError> {
     let text = constitution_text(tx).map_err(|_| ApiError::not_found("ResourceNotFound", "Constitution not found"))?;
     Ok(Output::new(200, Body::JavaScript(text)))
 }
 
-/// `GET /gov/service/javascript-app`: always empty, since applications cannot be installed by vote (D2).
+/// Handles `GET /gov/service/javascript-app`. The response is always empty, because applications cannot be installed by
+/// vote (D2).
 ///
 /// # Errors
-/// 400 `InvalidQueryParameterValue` for another `case` than `original`.
+/// Returns 400 `InvalidQueryParameterValue` if the `case` parameter has any value other than `original`.
 pub fn javascript_app(query: &Query) -> Result<Output<Map<String, Value>>, ApiError> {
     if query.get("case").is_some_and(|case| case != "original") {
         let message = "Accepted values for the 'case' query parameter are: original";
@@ -248,16 +249,16 @@ pub fn javascript_app(query: &Query) -> Result<Output<Map<String, Value>>, ApiEr
     Ok(answer(&Map::from_iter([("endpoints".to_owned(), json!({}))])))
 }
 
-/// `GET /gov/service/javascript-modules`: always empty (D2).
+/// Handles `GET /gov/service/javascript-modules`. The list is always empty (D2).
 #[must_use]
 pub fn javascript_modules() -> Output<Map<String, Value>> {
     answer(&Map::from_iter([("value".to_owned(), json!([]))]))
 }
 
-/// `GET /gov/service/javascript-modules/{moduleName}`. `name` is already percent-decoded.
+/// Handles `GET /gov/service/javascript-modules/{moduleName}`. `name` must already be percent-decoded.
 ///
 /// # Errors
-/// Always 404 `ResourceNotFound` (D2).
+/// Always returns 404 `ResourceNotFound` (D2).
 pub fn javascript_module(name: &str) -> Result<Output, ApiError> {
     Err(ApiError::not_found(
         "ResourceNotFound",
@@ -275,11 +276,11 @@ pub struct GovernedTransaction {
     transaction_id: String,
 }
 
-/// `GET /gov/service/transactions/{transactionId}`. `status` returns a transaction's status: `Committed`, `Invalid`,
-/// `Pending` or `Unknown`.
+/// Handles `GET /gov/service/transactions/{transactionId}`. `status` looks up a transaction's status: `Committed`,
+/// `Invalid`, `Pending` or `Unknown`.
 ///
 /// # Errors
-/// 400 `InvalidQueryParameterValue` for an invalid transaction id.
+/// Returns 400 `InvalidQueryParameterValue` for an invalid transaction ID.
 pub fn transaction(text: &str, status: &dyn Fn(TxId) -> &'static str) -> Result<Output<GovernedTransaction>, ApiError> {
     let Ok(id) = text.parse::<TxId>() else {
         let message = format!(
@@ -293,7 +294,7 @@ pub fn transaction(text: &str, status: &dyn Fn(TxId) -> &'static str) -> Result<
     }))
 }
 
-/// `GET /gov/service/transactions/commit`
+/// Handles `GET /gov/service/transactions/commit`.
 #[must_use]
 pub fn transaction_commit(committed: TxId) -> Output<GovernedTransaction> {
     answer(&GovernedTransaction {

@@ -1,7 +1,7 @@
-//! The last requests that each member has signed, and the latest time in any of them.
+//! Each member's most recent signed requests, and the latest signing time across all members.
 //!
-//! Terms of contracts, decisions that wait and successors of lost spare keys are judged by this time, since the host sets the
-//! node's clock.
+//! Contract terms, waiting decisions and pending spare keys are evaluated against this signed time, because the host
+//! controls the node's clock.
 
 use base64::prelude::*;
 use crypto::cose::Sign1;
@@ -13,18 +13,17 @@ use serde_json::{Value, json};
 
 use crate::{Result, stored};
 
-/// A record of `members.acks`.
+/// A member's acknowledgement record in `members.acks`.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Ack {
-    /// The last signed acknowledgement, base64.
+    /// The member's latest signed acknowledgement, in base64.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cose_sign1_req: Option<String>,
-    /// The digest to acknowledge; empty until the member has requested one.
+    /// The state digest that the member must acknowledge. Empty until the member requests a digest.
     #[serde(default)]
     pub(crate) state_digest: String,
 }
 
-/// Reads the acknowledgement of a member.
 pub(crate) fn acknowledgement(tx: &mut Tx, member_id: &str) -> Result<Option<Ack>> {
     stored::json(tx, tables::MEMBERS_ACKS, member_id.as_bytes())
 }
@@ -38,13 +37,15 @@ pub(crate) fn last_acknowledgement(tx: &mut Tx, member_id: &str) -> Result<Optio
     Ok(message.and_then(|message| Some((message.clone(), time_of(&message)?))))
 }
 
-/// Records the last request of a member that has led to a decision (CCF, `cose_history`). `message` is base64.
+/// Records a member's latest request that led to a decision (`cose_history` in CCF). `message` is the base64-encoded
+/// request.
 pub(crate) fn put_history(tx: &mut Tx, member_id: &str, message: String) {
     let text = Value::from(message).to_string();
     tx.put(tables::COSE_HISTORY, member_id.to_owned().into_bytes(), text);
 }
 
-/// Returns the time of the last recorded request of a member, by the member's clock; 0 if there is none.
+/// Returns the signing time of a member's latest recorded request, according to the member's clock, or 0 if there is
+/// none.
 pub(crate) fn last_of_member(tx: &mut Tx, member_id: &str) -> Result<i64> {
     let decided: Option<String> = stored::json(tx, tables::COSE_HISTORY, member_id.as_bytes())?;
     let acknowledged = acknowledgement(tx, member_id)?.and_then(|ack| ack.cose_sign1_req);
@@ -55,7 +56,7 @@ pub(crate) fn last_of_member(tx: &mut Tx, member_id: &str) -> Result<i64> {
     Ok(times.max().unwrap_or_default())
 }
 
-/// Returns the signing time of a request, by the member's clock. `message` is base64.
+/// Returns the signing time of a base64-encoded request, according to the signer's clock.
 pub(crate) fn time_of(message: &str) -> Option<i64> {
     let message = Sign1::from_bytes(&BASE64_STANDARD.decode(message).ok()?).ok()?;
     message.int_header("ccf.gov.msg.created_at")
@@ -64,11 +65,11 @@ pub(crate) fn time_of(message: &str) -> Option<i64> {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct SignedTime {
-    /// Seconds since 1970.
+    /// Signing time, in Unix seconds.
     created_at: i64,
 }
 
-/// Returns the latest time; 0 before the first one.
+/// Returns the latest time that any member has signed, or 0 if none has been recorded.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`](crate::GovernanceError::Stored)
@@ -77,7 +78,7 @@ pub(crate) fn latest(tx: &mut Tx) -> Result<i64> {
     Ok(latest.map_or(0, |latest| latest.created_at))
 }
 
-/// Raises the latest time to that of a request, if it is later.
+/// Advances the latest signed time to `created_at`, if `created_at` is later.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`](crate::GovernanceError::Stored)

@@ -1,4 +1,5 @@
-//! State digests: a member becomes active by signing the digest of the current state, and may sign newer ones later.
+//! State digests. A member becomes active by signing a digest of the current service state, and can sign newer digests
+//! later.
 
 use base64::prelude::*;
 use crypto::cose::Sign1;
@@ -33,17 +34,18 @@ pub struct StateDigest {
     state_digest: String,
 }
 
-/// Result of an acknowledgement.
+/// The result of handling a member's acknowledgement.
 #[derive(Debug, PartialEq)]
 pub struct Acknowledged {
-    /// The response: 204.
+    /// The HTTP response, which is always 204.
     pub output: Output,
-    /// Whether it activated the member. The open proposals are then to be resolved again, each in its own transaction (D20), as
-    /// after every change of the voters: [`crate::proposals::open_ids`], [`crate::proposals::resolve_again`].
+    /// Whether the acknowledgement activated the member. If so, the caller must resolve each open proposal again in its
+    /// own transaction (D20), as after any change to the voters. See [`crate::proposals::open_ids`] and
+    /// [`crate::proposals::resolve_again`].
     pub activated: bool,
 }
 
-/// `GET /gov/members/state-digests/{memberId}`
+/// Handles `GET /gov/members/state-digests/{memberId}`.
 ///
 /// # Errors
 /// 400 `InvalidResourceName`, 404 `ResourceNotFound`.
@@ -55,10 +57,12 @@ pub fn read(tx: &mut Tx, member_id: &str) -> Result<Output<StateDigest>> {
     Ok(response(member_id, &ack))
 }
 
-/// `POST /gov/members/state-digests/{memberId}:update`: sets the digest to the Merkle root of the last signature.
+/// Handles `POST /gov/members/state-digests/{memberId}:update`, which sets the member's state digest to the Merkle root
+/// of the latest signature.
 ///
 /// # Errors
-/// 400 `InvalidAuthenticationInfo` if the path names another member; 503 before the first signature.
+/// Returns 400 `InvalidAuthenticationInfo` if the path specifies another member, or 503 if the ledger has no signature
+/// yet.
 pub fn update(tx: &mut Tx, signed: &Signed, member_id: &str) -> Result<Output> {
     signed.check_signer(member_id)?;
     let mut ack = acknowledgement(tx, member_id)?.unwrap_or_default();
@@ -67,13 +71,13 @@ pub fn update(tx: &mut Tx, signed: &Signed, member_id: &str) -> Result<Output> {
     Ok(response(member_id, &ack).untyped())
 }
 
-/// `POST /gov/members/state-digests/{memberId}:ack`: acknowledges the digest, which activates the member. If the member
-/// holds a recovery share of an open service, new shares are issued to all holders. The payload can instead accept a rollback, or
-/// confirm the member's consents after one ([`AckStatement`]).
+/// Handles `POST /gov/members/state-digests/{memberId}:ack`, which acknowledges the state digest and activates the
+/// member. If the service is open and the member is a recovery share holder, new shares are issued to all holders. The
+/// payload can instead accept a rollback, or confirm the member's consents after a rollback ([`AckStatement`]).
 ///
 /// # Errors
-/// 400 `InvalidAuthenticationInfo`, `InvalidInput`, `StateDigestMismatch`; 403 `AuthorizationFailed` without a digest, or if a
-/// member without a vote accepts a rollback.
+/// - 400 `InvalidAuthenticationInfo`, `InvalidInput` or `StateDigestMismatch`.
+/// - 403 `AuthorizationFailed` if the member has no digest record, or if a non-voting member accepts a rollback.
 pub fn acknowledge(
     tx: &mut Tx,
     signed: &Signed,
@@ -108,10 +112,10 @@ pub fn acknowledge(
     })
 }
 
-/// Activates a member. Returns false if the member was active already.
+/// Activates a member. Returns `false` if the member was already active.
 ///
 /// # Errors
-/// [`GovernanceError::Stored`] if there is no such member.
+/// Returns [`GovernanceError::Stored`] if there is no such member.
 pub(crate) fn activate(tx: &mut Tx, member_id: &str) -> Result<bool, GovernanceError> {
     let record: Option<Map<String, Value>> = stored::json(tx, tables::MEMBERS_INFO, member_id.as_bytes())?;
     let mut record = record
@@ -127,11 +131,12 @@ pub(crate) fn activate(tx: &mut Tx, member_id: &str) -> Result<bool, GovernanceE
     Ok(true)
 }
 
-/// Checks that a payload contains the requested digest, and returns what the member states with it.
+/// Checks that an acknowledgement payload contains the expected state digest, and returns the kind of statement that
+/// the member is making.
 fn check_digest(expected: &str, payload: &[u8]) -> Result<AckStatement> {
     let statement = AckStatement::of(&stored::signed_json(payload)?);
     let received = stored::signed_text(payload, statement.field())?;
-    // An empty digest means that the member has not requested one.
+    // An empty digest means that the member has not requested a digest yet.
     if received == expected && !expected.is_empty() {
         return Ok(statement);
     }
@@ -139,10 +144,11 @@ fn check_digest(expected: &str, payload: &[u8]) -> Result<AckStatement> {
     Err(ApiError::bad_request("StateDigestMismatch", message))
 }
 
-/// Whether an acknowledgement has no effect: it is for another digest than the requested one, or repeated.
+/// Returns whether an acknowledgement would have no effect, because it is a duplicate or is not for the digest that the
+/// member requested.
 ///
 /// # Errors
-/// 500 if a record is damaged.
+/// Returns 500 if a record is corrupt.
 pub fn is_known(tx: &mut Tx, signed: &Signed) -> Result<bool> {
     let Some(ack) = acknowledgement(tx, &signed.member_id)? else {
         return Ok(true);
@@ -150,8 +156,8 @@ pub fn is_known(tx: &mut Tx, signed: &Signed) -> Result<bool> {
     Ok(check_digest(&ack.state_digest, &signed.payload).is_err() || is_repeated(tx, &ack, signed)?)
 }
 
-/// Whether an active member has already sent this acknowledgement. Every reader of the ledger can send it again, with
-/// unsigned headers of any size, and must not be able to make the ledger grow.
+/// Returns whether an active member has already sent this acknowledgement. Anyone who can read the ledger can replay an
+/// acknowledgement with unsigned headers of any size, and must not be able to grow the ledger that way.
 fn is_repeated(tx: &mut Tx, ack: &Ack, signed: &Signed) -> Result<bool> {
     let stored = ack
         .cose_sign1_req
@@ -168,7 +174,7 @@ fn is_share_holder(tx: &mut Tx, member_id: &str) -> Result<bool> {
     Ok(members::recovery_role(tx, member_id, &info) != RecoveryRole::NonParticipant)
 }
 
-/// Checks that no share holder is activated during a recovery.
+/// Rejects the activation of a recovery share holder during a recovery.
 fn check_recovery(tx: &mut Tx, member_id: &str, holder: bool, status: ServiceStatus) -> Result {
     let inactive = members::info(tx, member_id)?.is_some_and(|info| info.status != Status::Active);
     if status.is_recovering() && holder && inactive {
@@ -180,7 +186,8 @@ fn check_recovery(tx: &mut Tx, member_id: &str, holder: bool, status: ServiceSta
 
 /// Returns the Merkle root of the latest signature.
 ///
-/// Deliberately not added to the read set: any signed root is valid, and each batch signs a new one.
+/// The signature is deliberately left out of the read set, because any signed root is valid and every batch signs a new
+/// root.
 fn last_signed_root(tx: &Tx) -> Result<String> {
     let signature = tx.base().get(tables::SIGNATURES, &UNIT_KEY);
     let parsed = signature.and_then(|signature| serde_json::from_slice::<Value>(&signature.value).ok());

@@ -1,4 +1,4 @@
-//! Typed reads of tables.
+//! Helpers for reading and writing typed records in key-value tables.
 
 use bytes::Bytes;
 use handler::{ApiError, Output, from_unique_json};
@@ -14,28 +14,28 @@ pub(crate) fn json<T: DeserializeOwned>(tx: &mut Tx, table: &'static str, key: &
     tx.get(table, key).map(|bytes| parse(table, &bytes)).transpose()
 }
 
-/// Reads and parses the JSON record of a table with a single record.
+/// Reads and parses the JSON record of a single-record table.
 pub(crate) fn single<T: DeserializeOwned>(tx: &mut Tx, table: &'static str) -> Result<Option<T>> {
     json(tx, table, &UNIT_KEY)
 }
 
-/// As [`single`], for a record that every service has.
+/// Reads and parses the record of a single-record table, failing if the record is missing.
 pub(crate) fn required<T: DeserializeOwned>(tx: &mut Tx, table: &'static str) -> Result<T> {
     single(tx, table)?.ok_or_else(|| GovernanceError::stored(table, "it is empty"))
 }
 
-/// Writes the record of a table with a single record.
+/// Writes the record of a single-record table.
 pub(crate) fn put_single(tx: &mut Tx, table: &str, record: &impl Serialize) {
     tx.put(table, UNIT_KEY.to_vec(), sorted_text(&json!(record)));
 }
 
-/// Parses the JSON of a signed request.
+/// Parses a signed request's payload as JSON.
 pub(crate) fn signed_json(payload: &[u8]) -> Result<Value, ApiError> {
     from_unique_json(payload)
         .map_err(|why| ApiError::bad_request("InvalidInput", format!("Signed request body is not valid JSON: {why}")))
 }
 
-/// Returns a text that a signed request must have.
+/// Returns a required string field from a signed request's JSON payload.
 pub(crate) fn signed_text(payload: &[u8], field: &str) -> Result<String, ApiError> {
     let text = signed_json(payload)?.text(field).map(str::to_owned);
     text.ok_or_else(|| {
@@ -49,7 +49,7 @@ pub(crate) fn text(tx: &mut Tx, table: &'static str, key: &[u8]) -> Option<Strin
     tx.get(table, key).map(|bytes| lossy(&bytes))
 }
 
-/// Returns the records of a table as one JSON object, each as `describe` shows it.
+/// Returns all of a table's records as one JSON object, converting each value with `describe`.
 pub(crate) fn object(
     tx: &mut Tx,
     table: &'static str,
@@ -63,7 +63,7 @@ pub(crate) fn parse<T: DeserializeOwned>(table: &'static str, bytes: &Bytes) -> 
     serde_json::from_slice(bytes).map_err(|why| GovernanceError::stored(table, why))
 }
 
-/// Compares records by their place in memory first: states share the values that they have in common.
+/// Compares two record values, trying pointer equality first because states share the values that they have in common.
 pub(crate) fn is_same(one: &Bytes, other: &Bytes) -> bool {
     (one.as_ptr() == other.as_ptr() && one.len() == other.len()) || one == other
 }
@@ -72,12 +72,12 @@ pub(crate) fn lossy(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// Serializes JSON as CCF's native code does: compact, with object members sorted bytewise.
+/// Serialises JSON as CCF's native code does: compactly, with object keys sorted bytewise.
 pub(crate) fn sorted_text(value: &Value) -> String {
     sorted(value).to_string()
 }
 
-/// Builds a 200 response with [`sorted_text`].
+/// Builds a 200 response whose body is serialised with [`sorted_text`].
 pub(crate) fn answer<T: Serialize>(value: &T) -> Output<T> {
     Output::with_json(sorted_text(&json!(value)))
 }
@@ -99,12 +99,12 @@ fn sorted(value: &Value) -> Value {
     }
 }
 
-/// Whether a text has the form of an id: 64 hexadecimal digits.
+/// Returns whether `text` is a well-formed ID, which is 64 hexadecimal digits.
 pub(crate) fn is_id(text: &str) -> bool {
     crypto::is_sha256(text)
 }
 
-/// Checks an id from a path. `kind` is for the error text, as in "a valid hex-encoded member ID".
+/// Validates an ID from a request path. `kind` appears in the error message, as in "a valid hex-encoded member ID".
 pub(crate) fn check(kind: &str, text: &str) -> Result<(), ApiError> {
     if is_id(text) {
         return Ok(());

@@ -1,4 +1,4 @@
-//! Test fixtures: a small consortium with real keys, and a script engine of Rust closures.
+//! Test fixtures: a small consortium with real keys, and a script engine that runs Rust closures.
 
 use std::{
     collections::BTreeMap,
@@ -45,7 +45,7 @@ pub(crate) struct Consortium {
 }
 
 impl Consortium {
-    /// Creates a service with `count` accepted members; member 0 has an encryption key.
+    /// Creates a service with `count` Accepted members. Only member 0 has an encryption key.
     pub(crate) fn accepted(count: usize) -> Self {
         let (input, members) = genesis_input(count);
         let mut state = State::default();
@@ -71,7 +71,7 @@ impl Consortium {
         consortium
     }
 
-    /// Returns the members ordered by id.
+    /// Returns the members ordered by ID.
     pub(crate) fn by_id(&self) -> Vec<&Member> {
         let mut members: Vec<&Member> = self.members.iter().collect();
         members.sort_by(|left, right| left.id.cmp(&right.id));
@@ -93,7 +93,7 @@ impl Consortium {
         self.state.apply(next, &writes);
     }
 
-    /// Returns an authenticated request of a member.
+    /// Returns an already authenticated request from the member at `index`.
     pub(crate) fn signed(
         &self,
         index: usize,
@@ -110,7 +110,7 @@ impl Consortium {
         }
     }
 
-    /// Returns a signed request, encoded.
+    /// Returns an encoded COSE_Sign1 request signed by the member at `index`.
     pub(crate) fn message(&self, index: usize, kind: &str, created_at: i64, payload: &[u8]) -> Bytes {
         let member = self.member(index);
         crypto::cose::sign_governance(&member.key, &member.id, kind, created_at, None, payload)
@@ -140,7 +140,7 @@ pub(crate) fn body<T>(output: &Output<T>) -> Value {
     serde_json::from_str(text).unwrap()
 }
 
-/// Returns the public and private RSA key for recovery shares.
+/// Returns the public and private RSA keys used to encrypt recovery shares.
 pub(crate) fn encryption_keys() -> &'static (String, String) {
     static KEYS: OnceLock<(String, String)> = OnceLock::new();
     KEYS.get_or_init(|| {
@@ -154,7 +154,7 @@ pub(crate) fn ledger_secret() -> &'static Secret {
     KEY.get_or_init(|| Secret::new(1, AesKey::from_bytes([9; 32]).unwrap()))
 }
 
-/// Returns the secret for a rekey.
+/// Returns the ledger secret that a rekey switches to.
 pub(crate) fn next_secret() -> &'static AesKey {
     static KEY: OnceLock<AesKey> = OnceLock::new();
     KEY.get_or_init(|| AesKey::from_bytes([10; 32]).unwrap())
@@ -185,7 +185,7 @@ pub(crate) fn service_certificate() -> &'static str {
     })
 }
 
-/// Issues certificates with the service's key.
+/// Issues certificates with the test service key.
 pub(crate) struct TestIssuer;
 
 impl Issuer for TestIssuer {
@@ -198,7 +198,7 @@ impl Issuer for TestIssuer {
     }
 }
 
-/// Returns public key and certificate of the node, PEM.
+/// Returns the test node's public key and certificate, in PEM.
 fn node_keys() -> &'static (String, String) {
     static KEYS: OnceLock<(String, String)> = OnceLock::new();
     KEYS.get_or_init(|| {
@@ -279,14 +279,15 @@ fn member(index: usize) -> (Member, GenesisMember) {
 
 type Script = Box<dyn Fn(&Call, &mut dyn Tables) -> Result<ScriptOutcome, ScriptError> + Send + Sync>;
 
-/// Runs closures instead of scripts, selected by the name of a constitution's function or by the text of a ballot.
+/// A script engine that runs closures instead of JavaScript. Closures are selected by constitution function name or by
+/// ballot text.
 pub(crate) struct Closures {
     scripts: BTreeMap<&'static str, Script>,
     pub(crate) calls: Mutex<Vec<Call>>,
 }
 
 impl Closures {
-    /// Returns a constitution that accepts a proposal when all active members have voted yes.
+    /// Returns a mock constitution that accepts a proposal once all active members have voted yes.
     pub(crate) fn unanimous() -> Self {
         Self {
             scripts: BTreeMap::new(),
@@ -317,7 +318,7 @@ impl Closures {
         self
     }
 
-    /// Returns the scripts run since the last call.
+    /// Returns the names of the scripts that have run since this method was last called.
     pub(crate) fn ran(&self) -> Vec<String> {
         let name = |call: Call| {
             if call.function == "vote" {
@@ -387,7 +388,7 @@ impl Engine for Closures {
     }
 }
 
-/// Runs a closure with a new budget.
+/// Calls `run` with a script runner that has a fresh time budget.
 pub(crate) fn with_scripts<T>(engine: &Closures, run: impl FnOnce(&mut Scripts<'_>) -> T) -> T {
     run(&mut Scripts {
         engine,

@@ -30,10 +30,10 @@ pub struct Users {
     value: Vec<User>,
 }
 
-/// `GET /gov/service/users`
+/// Handles `GET /gov/service/users`.
 ///
 /// # Errors
-/// 500 if a record is damaged.
+/// Returns 500 if a record is corrupt.
 pub fn list_users(tx: &mut Tx) -> Result<Output<Users>> {
     let mut value = Vec::new();
     for (id, certificate) in tx.entries(tables::USERS_CERTS) {
@@ -42,7 +42,7 @@ pub fn list_users(tx: &mut Tx) -> Result<Output<Users>> {
     Ok(answer(&Users { value }))
 }
 
-/// `GET /gov/service/users/{userId}`
+/// Handles `GET /gov/service/users/{userId}`.
 ///
 /// # Errors
 /// 400 `InvalidResourceName`, 404 `ResourceNotFound`.

@@ -4,16 +4,18 @@ use kv::Tx;
 
 use crate::{Result, stored};
 
-/// Table of the seconds that the service has run since something began to wait: the id of a proposal, or of the member with a successor
-/// of a lost spare key, to a decimal number. Waits that began under earlier releases have no record.
+/// Table of the seconds that the service has run since each waiting period started, as decimal numbers. The key is a
+/// proposal ID, or the ID of a member that is replacing a lost spare key. Waits that started under older versions of
+/// cgs have no record.
 pub const RUNNING_TIME: &str = "public:cgs.running_time";
 
-/// Begins to count for a proposal or member.
+/// Starts counting the running time for the proposal or member with this ID.
 pub(crate) fn begin(tx: &mut Tx, id: &str) {
     tx.put(RUNNING_TIME, id.to_owned(), "0");
 }
 
-/// Returns the seconds that the service has run since something began to wait; `None` if they are not counted.
+/// Returns the seconds that the service has run since the wait for `id` started, or `None` if no running time is
+/// recorded for `id`.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`](crate::GovernanceError::Stored)

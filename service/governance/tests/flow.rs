@@ -1,5 +1,5 @@
-//! End-to-end governance with real keys, real script hosts and the shipped constitution: three members become active,
-//! open the service and accept a contract.
+//! End-to-end governance tests with real keys, real script hosts and the bundled constitution. Three members become
+//! active, open the service and accept a contract.
 //!
 //! The test binary starts itself as the script host, so it has its own `main`.
 
@@ -262,7 +262,7 @@ fn d19_a_failed_apply_is_recorded() {
     );
 }
 
-/// An invitation can be forgotten, and must not stop the others for ever.
+/// An invited member may never respond, and must not block the other members forever.
 fn a_contract_waits_seven_days_for_an_invited_member() {
     let mut world = World::opened();
     let again = json!([action(
@@ -287,7 +287,7 @@ fn d20_an_acknowledgement_resolves_waiting_proposals() {
     let mut world = World::opened();
     let contract = world.propose_open(0, &set_contract("c", &json!({ "data": 1 })));
     world.vote(2, &contract, ACCEPT).unwrap();
-    // A member that is set again becomes Accepted, and contracts need the votes of accepted members too.
+    // Setting a member again resets it to Accepted, and contracts need the votes of Accepted members too.
     let again = json!([action(
         "set_member",
         json!({ "cert": world.certificate(2), "member_data": {} })
@@ -299,7 +299,7 @@ fn d20_an_acknowledgement_resolves_waiting_proposals() {
     assert_eq!(world.contract("c")["finalVotes"].as_array().unwrap().len(), 3);
 }
 
-/// Two of three members have accepted one proposal of each kind when the third is removed.
+/// Two of three members have voted for one proposal of each kind, and the third member is then removed.
 fn proposals_do_not_wait_for_removed_members() {
     let about_third = |name: &str, world: &World, mut args: Value| {
         args["member_id"] = world.member_id(2).into();
@@ -356,7 +356,7 @@ fn proposals_do_not_wait_for_removed_members() {
 
 fn contracts_do_not_wait_for_withdrawn_invitations() {
     let mut world = World::opened();
-    // A member that is set again becomes Accepted, as after an invitation.
+    // Setting a member again resets it to Accepted, just like a newly invited member.
     let invited = json!([action(
         "set_member",
         json!({ "cert": world.certificate(2), "member_data": {} })
@@ -392,7 +392,7 @@ fn a_delegation_resolves_open_proposals() {
 }
 
 fn a_policy_is_replaced_from_a_date_on() {
-    // The first of June and of July 2026.
+    // 1 June and 1 July 2026.
     let june = 1_780_272_000;
     let july = 1_782_864_000;
     let mut world = World::opened();
@@ -412,7 +412,7 @@ fn a_policy_is_replaced_from_a_date_on() {
     world.pass(0, &policy(json!({ "type": "add" }), "aa"), 3);
     let later = policy(json!({ "type": "replace", "from": "2026-07-01T00:00:00Z" }), "bb");
 
-    // Any member keeps the present policy before the date.
+    // Before the scheduled date, any member can keep the current policy in force.
     world.set_time(june);
     world.pass(0, &later, 3);
     assert_eq!(claim(&world), r#"["aa"]"#);
@@ -423,7 +423,7 @@ fn a_policy_is_replaced_from_a_date_on() {
     assert_eq!(world.propose(2, &keep).unwrap()["proposalState"], "Accepted");
     assert_eq!((claim(&world).as_str(), next(&world)), (r#"["aa"]"#, None));
 
-    // From the date on it is what later changes start from, and nobody keeps the earlier one.
+    // From the scheduled date, later changes build on the new policy, and no member can keep the previous policy.
     world.set_time(june + 1);
     world.pass(0, &later, 3);
     world.set_time(july);
@@ -435,7 +435,7 @@ fn a_policy_is_replaced_from_a_date_on() {
     world.pass(0, &policy(json!({ "type": "add" }), "cc"), 3);
     assert_eq!((claim(&world).as_str(), next(&world)), (r#"["bb","cc"]"#, None));
 
-    // A replacement at once takes the place of one that waits.
+    // An immediate replacement supersedes a scheduled replacement.
     world.pass(
         0,
         &policy(json!({ "type": "replace", "from": "2026-08-01T00:00:00Z" }), "dd"),
@@ -445,7 +445,8 @@ fn a_policy_is_replaced_from_a_date_on() {
     assert_eq!((claim(&world).as_str(), next(&world)), (r#"["ee"]"#, None));
 }
 
-/// A token could otherwise speak for the program that was voted out.
+/// Replacing a policy must remove the claims for every evidence kind. Otherwise, a token could still authorise the
+/// workload that was voted out.
 fn a_replaced_policy_accepts_no_kind_of_evidence() {
     let mut world = World::opened();
     world.pass(0, &set_contract("c", &json!({ "data": 1 })), 3);

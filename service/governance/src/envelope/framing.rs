@@ -1,14 +1,15 @@
-//! Splits a signed request into its CBOR items without allocating their contents, since the sender is not authenticated
-//! yet.
+//! Splits a signed request into its CBOR items. The items' contents are not allocated, because the sender is not yet
+//! authenticated.
 
 use coset::cbor::{Value, de::from_reader_with_recursion_limit};
 use crypto::cose::REASON;
 use handler::{ApiError, Result};
 
-/// Maximum size of each of the two headers. Those of CCF's tools have less than 300 bytes.
+/// Maximum size of the protected and of the unprotected header, in bytes. CCF's tools produce headers smaller than 300
+/// bytes.
 pub const MAX_HEADER_BYTES: usize = 8 << 10;
 
-/// Maximum nesting of arrays, maps and tags.
+/// Maximum nesting depth of CBOR arrays, maps and tags.
 pub const MAX_NESTING: usize = 16;
 
 const SIGN1_TAG: u64 = 18;
@@ -27,7 +28,7 @@ const NULL: u8 = 0xf6;
 
 const BREAK: u8 = 0xff;
 
-/// The additional information of an item of indefinite length.
+/// The CBOR "additional information" value that marks an item of indefinite length.
 const INDEFINITE: u8 = 31;
 
 /// Failure to parse a CBOR item (RFC 8949).
@@ -39,19 +40,19 @@ enum ItemError {
 
 /// The headers of a COSE_Sign1 message, as encoded CBOR items.
 pub(super) struct Parts<'a> {
-    /// A byte string.
+    /// The protected header, encoded as a CBOR byte string.
     pub(super) protected: &'a [u8],
-    /// A map.
+    /// The unprotected header, encoded as a CBOR map.
     pub(super) unprotected: &'a [u8],
 }
 
-/// Builds the 400 for a malformed message (D4).
+/// Builds the 400 response for a malformed message (D4).
 pub(super) fn malformed(why: &str) -> ApiError {
     let message = format!("The request body is not a signed governance request (COSE_Sign1 with tag 18): {why}");
     ApiError::bad_request("InvalidInput", message)
 }
 
-/// Splits a message into its items.
+/// Checks the structure of a COSE_Sign1 message and returns its encoded headers.
 pub(super) fn parts(message: &[u8]) -> Result<Parts<'_>> {
     let (first, rest) = match head(message) {
         Some((TAG, Some(SIGN1_TAG), rest)) => (item(rest)?, rest),
@@ -92,7 +93,7 @@ fn check_size(name: &str, header: &[u8]) -> Result {
     )))
 }
 
-/// Returns up to five elements of an array of definite length.
+/// Returns at most the first five elements of a definite-length CBOR array.
 fn elements(list: &[u8]) -> Result<Vec<&[u8]>> {
     let Some((LIST, Some(count), mut rest)) = head(list) else {
         return Err(malformed("Failed to parse COSE_Sign1 outer array"));
@@ -110,7 +111,7 @@ fn kind(item: &[u8]) -> Option<u8> {
     item.first().map(|first| first >> 5)
 }
 
-/// Returns the first item.
+/// Returns the encoded bytes of the first CBOR item.
 fn item(bytes: &[u8]) -> Result<&[u8]> {
     let rest = skip(bytes, MAX_NESTING).map_err(|error| match error {
         ItemError::Malformed => malformed("Failed to parse COSE_Sign1 outer array"),
@@ -119,7 +120,7 @@ fn item(bytes: &[u8]) -> Result<&[u8]> {
     Ok(bytes.get(..bytes.len() - rest.len()).unwrap_or_default())
 }
 
-/// Returns the bytes after the first item.
+/// Skips the first CBOR item and returns the remaining bytes.
 fn skip(bytes: &[u8], depth: usize) -> Result<&[u8], ItemError> {
     let (major, argument, rest) = head(bytes).ok_or(ItemError::Malformed)?;
     let within = || depth.checked_sub(1).ok_or(ItemError::TooDeep);
@@ -137,7 +138,7 @@ fn skip(bytes: &[u8], depth: usize) -> Result<&[u8], ItemError> {
     }
 }
 
-/// Terminates for any `count`, since each item has at least one byte.
+/// Skips `count` CBOR items. Even a huge `count` terminates quickly, because each item consumes at least one byte.
 fn skip_many(mut rest: &[u8], count: u64, depth: usize) -> Result<&[u8], ItemError> {
     for _ in 0..count {
         rest = skip(rest, depth)?;
@@ -154,8 +155,8 @@ fn skip_to_break(mut rest: &[u8], depth: usize) -> Result<&[u8], ItemError> {
     }
 }
 
-/// Parses the head of the first item: major type, argument (`None` for an indefinite length), and the bytes after the
-/// head.
+/// Parses the head of the first CBOR item. Returns the major type, the argument (`None` for an indefinite length) and
+/// the bytes after the head.
 fn head(bytes: &[u8]) -> Option<(u8, Option<u64>, &[u8])> {
     let (first, rest) = bytes.split_first()?;
     let major = first >> 5;
@@ -183,7 +184,7 @@ pub(super) const CREATED_AT: &str = "ccf.gov.msg.created_at";
 
 pub(super) const PROPOSAL_ID: &str = "ccf.gov.msg.proposal_id";
 
-/// Longest reason for a ballot, in characters.
+/// Maximum length of the reason given with a ballot, in characters.
 const MAX_REASON_CHARS: usize = 1000;
 
 /// The protected header of a governance request.
@@ -196,7 +197,7 @@ pub(super) struct SignedHeader {
     pub(super) proposal_id: Option<String>,
 }
 
-/// Parses the header before any verification, so that errors can name the invalid parameter.
+/// Parses the protected header before the signature is verified, so that errors can identify the invalid parameter.
 pub(super) fn parse(message: &[u8]) -> Result<SignedHeader> {
     let fields = both(message)?.protected;
     let find = |name: &str| fields.iter().find(|(key, _)| names(key, name)).map(|(_, value)| value);
@@ -218,7 +219,8 @@ pub(super) fn parse(message: &[u8]) -> Result<SignedHeader> {
     })
 }
 
-/// Checks the reason for a ballot. Clients show it in one line.
+/// Validates the reason given with a ballot. Control characters are rejected because clients display the reason on one
+/// line.
 fn check_reason(value: &Value) -> Result {
     let reason = text(REASON, value)?;
     if reason.chars().any(char::is_control) || !(1..=MAX_REASON_CHARS).contains(&reason.chars().count()) {
@@ -230,14 +232,14 @@ fn check_reason(value: &Value) -> Result {
     Ok(())
 }
 
-/// The entries of the two headers of a message.
+/// The decoded entries of a message's protected and unprotected headers.
 pub(super) struct Headers {
     pub(super) protected: Vec<(Value, Value)>,
     pub(super) unprotected: Vec<(Value, Value)>,
 }
 
-/// Decodes both headers. Refuses duplicate labels in them (RFC 9052 section 3), which parsers could interpret
-/// differently.
+/// Decodes the protected and unprotected headers. Duplicate labels are rejected (RFC 9052 section 3), because parsers
+/// could interpret them differently.
 pub(super) fn both(message: &[u8]) -> Result<Headers> {
     let Parts { protected, unprotected } = parts(message)?;
     let Ok(Value::Bytes(header)) = decode(protected) else {
@@ -261,7 +263,7 @@ pub(super) fn both(message: &[u8]) -> Result<Headers> {
     })
 }
 
-/// Decodes one CBOR item. Callers limit its size to [`MAX_HEADER_BYTES`].
+/// Decodes exactly one CBOR item. Callers must limit the input to [`MAX_HEADER_BYTES`].
 fn decode(bytes: &[u8]) -> Result<Value, ()> {
     let mut rest = bytes;
     let value = from_reader_with_recursion_limit(&mut rest, MAX_NESTING).map_err(drop)?;
@@ -285,7 +287,8 @@ pub(super) fn shown(label: &Value) -> String {
     }
 }
 
-/// Whether a key is the label of a parameter. Registered labels are numbers (RFC 9052), those of CCF are strings.
+/// Returns whether `key` is the label of the header parameter `name`. Registered labels are integers (RFC 9052), while
+/// CCF's labels are strings.
 pub(super) fn names(key: &Value, name: &str) -> bool {
     match name {
         ALG => *key == Value::from(1),
@@ -312,7 +315,7 @@ fn text(name: &str, value: &Value) -> Result<String> {
         .ok_or_else(|| wrong(name, "a string"))
 }
 
-/// Decodes `kid`: the member id as UTF-8 bytes.
+/// Decodes `kid`, which holds the member ID as UTF-8 bytes.
 fn kid_text(value: &Value) -> Result<String> {
     let bytes = value.as_bytes().ok_or_else(|| wrong(KID, "a byte string"))?;
     std::str::from_utf8(bytes)

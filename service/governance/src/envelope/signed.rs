@@ -1,11 +1,11 @@
-//! Signed requests of members, once they are authenticated.
+//! Signed member requests that have been authenticated.
 
 use bytes::Bytes;
 use handler::{ApiError, Result};
 
 use crate::member_keys::SigningRole;
 
-/// The largest `created_at` of a proposal, in seconds since 1970: ten digits.
+/// Maximum `created_at` of a proposal, in Unix seconds. This is the largest ten-digit value.
 pub const MAX_CREATED_AT: i64 = 9_999_999_999;
 
 /// The type of a request (header `ccf.gov.msg.type`).
@@ -26,16 +26,16 @@ pub enum MessageType {
     RecoveryShare,
     /// The payload is `{"proof":"<hex>"}`.
     Rehearsal,
-    /// The payload is the statement about a restart.
+    /// The payload is a statement about a service restart.
     Resume,
-    /// The payload is a new certificate, signed by its key ([`renew`](crate::member_keys::renew)).
+    /// The payload is a new certificate, signed with that certificate's key ([`renew`](crate::member_keys::renew)).
     Certificate,
-    /// The payload is a spare key, signed by itself ([`name_spare`](crate::member_keys::name_spare)).
+    /// The payload is a spare key, signed with that same key ([`name_spare`](crate::member_keys::name_spare)).
     SpareKey,
 }
 
 impl MessageType {
-    /// Returns the header's value.
+    /// Returns the value of the `ccf.gov.msg.type` header for this type.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -52,13 +52,13 @@ impl MessageType {
         }
     }
 
-    /// Returns whether the spare key of a member may sign such a request.
+    /// Returns whether a member's spare key may sign a request of this type.
     pub(super) fn allows_spare_key(self) -> bool {
         matches!(self, Self::Certificate | Self::SpareKey)
     }
 
-    /// Returns the limit of the payload's size. The ledger keeps the whole payload, also of types whose payload is
-    /// ignored.
+    /// Returns the maximum payload size, in bytes. Even ignored payloads are limited, because the ledger stores every
+    /// payload in full.
     #[must_use]
     pub fn max_payload_bytes(self) -> usize {
         match self {
@@ -76,29 +76,27 @@ impl MessageType {
     }
 }
 
-/// An authenticated request.
+/// A signed governance request that has been authenticated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Signed {
-    /// The signer.
+    /// ID of the member that signed the request.
     pub member_id: String,
-    /// The key of the signer: its spare key can sign changes of its keys only.
+    /// The member key that signed the request. A spare key can only sign changes to the member's keys.
     pub signed_by: SigningRole,
-    /// The type in the header.
     pub msg_type: MessageType,
-    /// The signer's time of signing: seconds since 1970, not negative.
+    /// The signing time claimed by the signer, in Unix seconds. Never negative.
     pub created_at: i64,
-    /// The proposal named in the header, if any.
+    /// The proposal ID from the protected header, if any.
     pub proposal_id: Option<String>,
-    /// The signed bytes.
     pub payload: Bytes,
-    /// r ‖ s
+    /// The ECDSA signature, encoded as r ‖ s.
     pub signature: Vec<u8>,
-    /// The whole message.
+    /// The complete encoded COSE_Sign1 message.
     pub raw: Bytes,
 }
 
 impl Signed {
-    /// Checks that the path of the request, which names a member, names its signer.
+    /// Checks that `member_id`, taken from the request path, is the member that signed the request.
     pub(crate) fn check_signer(&self, member_id: &str) -> Result {
         if self.member_id == member_id {
             return Ok(());

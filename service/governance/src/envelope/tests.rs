@@ -21,7 +21,7 @@ fn detail(error: &ApiError) -> &str {
     &error.details[0].message
 }
 
-/// Returns the parts of a message of member 0, for recombination.
+/// Returns the four COSE_Sign1 items of a proposal signed by member 0, so that tests can modify and reassemble them.
 fn parts(consortium: &Consortium) -> Vec<Value> {
     let message = consortium.message(0, "proposal", NOW, b"{}");
     let Value::Tag(18, inner) = coset::cbor::de::from_reader(message.as_ref()).unwrap() else {
@@ -40,7 +40,7 @@ fn tagged(tag: u64, parts: Vec<Value>) -> Bytes {
     encode(&Value::Tag(tag, Box::new(Value::Array(parts)))).into()
 }
 
-/// Returns a message with a changed protected header, and hence a wrong signature.
+/// Returns a message whose protected header was modified after signing, which invalidates the signature.
 fn with_header(consortium: &Consortium, change: impl Fn(&mut Vec<(Value, Value)>)) -> Bytes {
     let mut parts = parts(consortium);
     let header = parts[0].as_bytes().unwrap().clone();
@@ -106,7 +106,8 @@ fn accepted_members_may_sign_state_digests_only() {
     assert_eq!(detail(&error), "Signer is not an ACTIVE member");
 }
 
-/// On another state, a verified envelope gives the same result as a full authentication, and reads the same records.
+/// Against a different state, a verified envelope must give the same result and read the same records as a full
+/// authentication.
 #[test]
 fn a_verified_envelope_authenticates_on_later_states() {
     let consortium = Consortium::active(2);
@@ -211,7 +212,7 @@ fn the_algorithm_must_match_the_key() {
     assert_eq!(detail(&error), "Unsupported algorithm: -999");
 }
 
-/// CCF's newer tools name the curve as well (RFC 9864).
+/// Newer CCF tools use algorithm IDs that also specify the curve (RFC 9864).
 #[test]
 fn algorithms_may_be_named_with_their_curve() {
     let consortium = Consortium::active(1);

@@ -1,4 +1,4 @@
-//! The members' join policy, and the proven claims of a node that it must allow.
+//! The members' join policy, and the verified node claims that are checked against it.
 
 use crypto::sha256;
 use handler::{ApiError, Result};
@@ -10,14 +10,14 @@ use serde_json::{Map, Value};
 
 use crate::{Scripts, stored};
 
-/// Table of the proven claims of each node that has asked to join: node id to JSON. The constitution compares them with the
-/// join policy.
+/// Table that maps the ID of each node that has asked to join to its verified claims, as JSON. The constitution
+/// compares these claims with the join policy.
 pub const CLAIMS: &str = "public:ccf.gov.nodes.claims";
 
-/// Table of the program that [`join_program`] returns (CCF: node join policy).
+/// Table that stores the program returned by [`join_program`]. CCF calls this program the node join policy.
 pub const JOIN_PROGRAM: &str = "public:ccf.gov.nodes.node_join_policy";
 
-/// Number of allowed values that a refusal names.
+/// Maximum number of allowed values listed in a rejection message.
 const MAX_NAMED: usize = 8;
 
 /// The platform that a node runs on.
@@ -26,66 +26,66 @@ const MAX_NAMED: usize = 8;
 pub enum Platform {
     /// AMD SEV-SNP.
     Snp,
-    /// No hardware protection. The claims are made up by the node itself.
+    /// No TEE. The node reports its own claims, which cannot be verified.
     Virtual,
 }
 
-/// The claims in the evidence of a node, as the service has verified them.
+/// The claims that the service has verified from a node's evidence.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claims {
-    /// Processor model, 8 hexadecimal digits; `None` for reports that do not name it.
+    /// CPU model as 8 hexadecimal digits, or `None` if the report does not include it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cpuid: Option<String>,
     /// Host data: on SEV-SNP, the digest of the policy that the host enforces.
     pub host_data: String,
-    /// A signed statement about the host data that the members' program has accepted; `None` if the node brought none, or the
-    /// host data is listed.
+    /// A signed statement about the host data that the members' join program accepted. `None` if the node supplied no
+    /// statement or the join policy lists the host data directly.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub host_data_statement: Option<HostDataStatement>,
     /// Launch measurement.
     pub measurement: String,
-    /// The platform.
     pub platform: Platform,
-    /// Firmware versions of the processor, 16 hexadecimal digits.
+    /// The CPU's firmware (TCB) versions, as 16 hexadecimal digits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tcb_version: Option<String>,
-    /// The endorsement of the utility VM, whose measurement it proves.
+    /// The UVM endorsement that vouches for the launch measurement.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uvm_endorsement: Option<UvmClaims>,
 }
 
-/// An accepted statement about the host data of a node.
+/// A signed statement about a node's host data that the join program has accepted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostDataStatement {
-    /// The issuer.
     pub issuer: String,
-    /// SHA-256 of the program that has accepted it, in hexadecimal. Another program has to judge anew.
+    /// Hex-encoded SHA-256 of the join program that accepted the statement. If the program changes, the statement must
+    /// be evaluated again.
     pub policy: String,
-    /// The product line.
+    /// The product line that the statement is about.
     pub subject: String,
     /// The security version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub svn: Option<u64>,
-    /// The transaction that has registered it.
+    /// ID of the transaction that registered the statement.
     pub transaction: String,
 }
 
-/// The endorsement of a utility VM.
+/// Claims from the endorsement of a node's utility VM (UVM).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UvmClaims {
-    /// The issuer.
+    /// The DID of the endorsement's issuer.
     pub did: String,
-    /// The product.
+    /// The UVM product line.
     pub feed: String,
     /// The security version number.
     pub svn: String,
 }
 
 impl Claims {
-    /// Compares the claims with the join policy.
+    /// Checks the claims against the join policy.
     ///
     /// # Errors
-    /// The first claim outside the policy, with the allowed values and the action that adds one.
+    /// Returns a message that describes the first disallowed claim, the allowed values and the proposal action that
+    /// adds a value.
     pub fn check(&self, tx: &mut Tx) -> Result<(), String> {
         match self.platform {
             Platform::Virtual => {
@@ -106,7 +106,8 @@ impl Claims {
         }
     }
 
-    /// The policy lists the host data, or its program has accepted a statement about it.
+    /// Checks that the join policy lists the host data, or that the current join program accepted a statement about the
+    /// host data.
     fn check_host_data(&self, tx: &mut Tx) -> Result<(), String> {
         let listed = require(
             tx,
@@ -128,7 +129,7 @@ impl Claims {
         ))
     }
 
-    /// The policy allows the measurement itself, or the endorsement that proves it.
+    /// Checks that the join policy allows either the measurement itself or the UVM endorsement that vouches for it.
     fn check_measurement(&self, tx: &mut Tx) -> Result<(), String> {
         let listed = require(
             tx,
@@ -155,7 +156,7 @@ impl Claims {
         }
     }
 
-    /// Each firmware component has at least the minimum version for this processor.
+    /// Checks that every firmware component meets the join policy's minimum version for this CPU model.
     fn check_firmware(&self, tx: &mut Tx) -> Result<(), String> {
         let (Some(cpuid), Some(version)) = (&self.cpuid, &self.tcb_version) else {
             return Err(
@@ -186,7 +187,8 @@ impl Claims {
     }
 }
 
-/// Checks that a table of the join policy lists a value. `action` adds one.
+/// Checks that a join policy table lists `value`. The error message mentions `action`, the proposal action that adds a
+/// value.
 fn require(tx: &mut Tx, table: &'static str, what: &str, value: &str, action: &str) -> Result<(), String> {
     const ALLOWED: &[u8] = br#""AllowedToJoin""#;
     let is_set = matches!(table, tables::NODES_SNP_HOST_DATA | tables::NODES_VIRTUAL_HOST_DATA);
@@ -226,18 +228,20 @@ fn read<T: DeserializeOwned>(tx: &mut Tx, table: &'static str, key: &str) -> Res
     stored::json(tx, table, key.as_bytes()).map_err(|why| why.to_string())
 }
 
-/// Returns the program with which the members judge statements about the host data of nodes: `apply(transparent_statements)`.
+/// Returns the members' join program, whose `apply(transparent_statements)` function evaluates statements about a
+/// node's host data.
 ///
 /// # Errors
-/// 500 if the record is invalid.
+/// Returns 500 if the record is invalid.
 pub fn join_program(tx: &mut Tx) -> Result<Option<String>> {
     Ok(stored::single(tx, JOIN_PROGRAM)?)
 }
 
-/// Has the program of the members judge verified statements, in the form of CCF. Returns the SHA-256 of the program.
+/// Runs the members' join program on verified statements in CCF's format. If the program accepts them, returns the
+/// program's SHA-256 digest.
 ///
 /// # Errors
-/// 401 `InvalidQuote` if there is no program, or with the reason that it gives.
+/// Returns 401 `InvalidQuote` if there is no join program, or with the program's reason if it rejects the statements.
 pub fn judge_statements(tx: &mut Tx, scripts: &mut Scripts<'_>, statements: Value, now: i64) -> Result<String> {
     let refused = |why: String| {
         let text = format!("The statement about the node's host data was rejected: {why}.");

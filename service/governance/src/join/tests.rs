@@ -60,7 +60,7 @@ fn of_snp() -> Claims {
     }
 }
 
-/// A service with a join policy for SEV-SNP.
+/// Returns a transaction in which the service has a join policy for SEV-SNP.
 fn protected(consortium: &Consortium) -> Tx {
     let mut tx = consortium.tx();
     tx.put(tables::NODES_SNP_HOST_DATA, "bb", r#""""#);
@@ -104,7 +104,7 @@ fn proven_nodes_are_trusted_until_the_service_opens() {
     );
     let claims: Claims = stored::json(&mut tx, CLAIMS, id.as_bytes()).unwrap().unwrap();
     assert_eq!(claims, of_snp());
-    // A repeated request finds the record, whatever has changed.
+    // A repeated request finds the existing record, even though the service has since opened.
     set_status(&mut tx, ServiceStatus::Open);
     assert_eq!(join(&mut tx, &request, &host()), Ok(NodeStatus::Trusted));
 
@@ -118,7 +118,7 @@ fn proven_nodes_are_trusted_until_the_service_opens() {
     );
 }
 
-/// Everybody who reaches the service could otherwise get its keys.
+/// If virtual nodes were admitted automatically, anyone who can reach the service could obtain the service keys.
 #[test]
 fn an_unprotected_node_waits_for_admission_in_every_status() {
     let consortium = Consortium::active(1);

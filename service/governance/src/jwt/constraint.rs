@@ -1,8 +1,8 @@
-/// Clouds of Microsoft Entra. It signs the tokens of all tenants with the same keys, and names the tenant in `tid` and in
-/// the first path segment of `iss`.
+/// The Microsoft Entra clouds. Entra signs all tenants' tokens with the same keys, and identifies the tenant in `tid`
+/// and in the first path segment of `iss`.
 ///
-/// A tenant has two names for `iss`: `https://LOGIN/TENANT/v2.0` in tokens of version 2.0, and `https://STS/TENANT/` in those of
-/// version 1.0, which applications get unless they ask for the other ones.
+/// Each tenant has two `iss` values: `https://LOGIN/TENANT/v2.0` in version 2.0 tokens and `https://STS/TENANT/` in
+/// version 1.0 tokens. Applications receive version 1.0 tokens unless they request version 2.0.
 const CLOUDS: [Cloud; 3] = [
     Cloud {
         login: "login.microsoftonline.com",
@@ -18,7 +18,7 @@ const CLOUDS: [Cloud; 3] = [
     },
 ];
 
-/// Hosts of a cloud.
+/// The issuer host names of one Microsoft Entra cloud.
 struct Cloud {
     login: &'static str,
     sts: &'static str,
@@ -29,20 +29,21 @@ impl Cloud {
         [self.login, self.sts].contains(&host)
     }
 
-    /// Returns the clouds of a host. Two of them share the one for version 1.0.
+    /// Returns the Entra clouds that use `host`. There can be more than one, because two clouds share their version 1.0
+    /// host.
     fn of(host: &str) -> impl Iterator<Item = &'static Self> {
         CLOUDS.iter().filter(move |cloud| cloud.has(host))
     }
 }
 
-/// Placeholder for the tenant in a constraint.
+/// Placeholder for the tenant ID in a key constraint.
 const TENANT: &str = "{tenantid}";
 
-/// Whether a key with this constraint may sign a token with these claims.
+/// Returns whether a key with this constraint may sign a token with these `iss` and `tid` claims.
 ///
-/// `iss` must equal the constraint, and `tid` must be absent, since only Entra may assert it. In a constraint of Entra,
-/// `{tenantid}` is replaced by `tid`, which must also be the first path segment. Then `iss` can be any name of that tenant in
-/// the same cloud.
+/// For issuers other than Entra, `iss` must equal the constraint and `tid` must be absent, because only Entra may
+/// assert a tenant. In an Entra constraint, `{tenantid}` is replaced by `tid`, which must also be the first path
+/// segment. `iss` can then be either of that tenant's issuer URLs in the same cloud.
 pub(super) fn admits(constraint: &str, iss: &str, tid: Option<&str>) -> bool {
     if !is_entra(constraint) {
         return iss == constraint && tid.is_none();
@@ -52,7 +53,7 @@ pub(super) fn admits(constraint: &str, iss: &str, tid: Option<&str>) -> bool {
     first_segment(&issuer) == Some(tid) && (iss == issuer || is_other_name(&issuer, iss, tid))
 }
 
-/// Whether `iss` is a name of a tenant in the cloud of `issuer`.
+/// Returns whether `iss` is one of the issuer URLs of `tenant` in the same Entra cloud as `issuer`.
 fn is_other_name(issuer: &str, iss: &str, tenant: &str) -> bool {
     let names = |cloud: &Cloud| {
         [
@@ -63,8 +64,8 @@ fn is_other_name(issuer: &str, iss: &str, tenant: &str) -> bool {
     host(issuer).is_some_and(|host| Cloud::of(&host).flat_map(names).any(|name| name == iss))
 }
 
-/// Whether a key from the discovery document of this issuer may sign a token with these claims. As [`admits`], except
-/// that issuers other than Entra may set any `tid`.
+/// Returns whether a key from this issuer's discovery document may sign a token with these claims. The rules are the
+/// same as for [`admits`], except that issuers other than Entra may set any `tid`.
 pub(super) fn admits_discovered(issuer: &str, iss: &str, tid: Option<&str>) -> bool {
     if is_entra(issuer) {
         admits(issuer, iss, tid)
@@ -73,8 +74,8 @@ pub(super) fn admits_discovered(issuer: &str, iss: &str, tid: Option<&str>) -> b
     }
 }
 
-/// Whether keys of `issuer` may have this constraint: its host must be that of the issuer, a parent domain, or one of the same
-/// cloud of Entra.
+/// Returns whether the keys of `issuer` may carry `constraint`. The constraint's host must be the issuer's host, a
+/// parent domain of it, or a host in the same Entra cloud.
 #[must_use]
 pub fn may_constrain(issuer: &str, constraint: &str) -> bool {
     let (Some(issuer), Some(parent)) = (host(issuer), host(constraint)) else {
@@ -87,13 +88,13 @@ fn are_of_one_cloud(host: &str, other: &str) -> bool {
     Cloud::of(host).any(|cloud| cloud.has(other))
 }
 
-/// Whether a host is this domain or a subdomain. Both must be in lower case.
+/// Returns whether `host` is `domain` or one of its subdomains. Both arguments must be lower case.
 fn is_of_domain(host: &str, domain: &str) -> bool {
     host == domain || host.strip_suffix(domain).is_some_and(|below| below.ends_with('.'))
 }
 
-/// Whether a discovery document with issuer `published` belongs to `issuer`. They must be equal apart from trailing
-/// slashes, or be of the same cloud of Entra, where one document serves many tenants.
+/// Returns whether a discovery document whose `issuer` field is `published` belongs to `issuer`. The two URLs must be
+/// equal apart from trailing slashes, or be in the same Entra cloud, where one document serves many tenants.
 #[must_use]
 pub fn is_published_by(issuer: &str, published: &str) -> bool {
     let is_of_same_cloud = || {
@@ -104,14 +105,14 @@ pub fn is_published_by(issuer: &str, published: &str) -> bool {
     issuer.trim_end_matches('/') == published.trim_end_matches('/') || is_of_same_cloud()
 }
 
-/// Whether an issuer is Microsoft Entra, in any of its clouds.
+/// Returns whether `url` belongs to Microsoft Entra, in any of its clouds.
 #[must_use]
 pub fn is_entra(url: &str) -> bool {
     host(url).is_some_and(|host| Cloud::of(&host).next().is_some())
 }
 
-/// Returns the URL of an Entra tenant for the other version of its tokens, at which their keys are published; `None` for
-/// other issuers, and for those that are named by the host of version 1.0.
+/// Returns the URL at which an Entra tenant publishes the keys for its other token version (1.0 or 2.0). Returns `None`
+/// for issuers other than Entra, and for issuer URLs on the version 1.0 host.
 #[must_use]
 pub fn other_version(issuer: &str) -> Option<String> {
     let host = host(issuer)?;
@@ -210,8 +211,8 @@ mod tests {
         ));
     }
 
-    /// MicrosoftDocs/entra-docs, `docs/identity-platform/access-tokens.md`: applications get tokens of version 1.0 unless they
-    /// set `requestedAccessTokenVersion`.
+    /// Applications receive version 1.0 tokens unless they set `requestedAccessTokenVersion` (MicrosoftDocs/entra-docs,
+    /// `docs/identity-platform/access-tokens.md`).
     #[test]
     fn entra_tokens_of_both_versions_belong_to_their_tenant() {
         let first = "https://sts.windows.net/t1/";

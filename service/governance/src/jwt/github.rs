@@ -7,21 +7,22 @@ use super::constraint::host;
 
 const SERVER: &str = "token.actions.githubusercontent.com";
 
-/// Whether an issuer is GitHub Actions, on github.com or in the cloud of an enterprise (`ghe.com`).
+/// Returns whether an issuer is GitHub Actions, on github.com or on GitHub Enterprise Cloud (`ghe.com`).
 #[must_use]
 pub fn is_github(issuer: &str) -> bool {
     host(issuer)
         .is_some_and(|host| host == SERVER || (host.starts_with("token.actions.") && host.ends_with(".ghe.com")))
 }
 
-/// Returns the repository that a subject of GitHub names without ids: `OWNER/REPOSITORY`.
+/// Returns `OWNER/REPOSITORY` if `subject` is a GitHub subject that identifies its repository by name only.
 #[must_use]
 pub fn repository_without_ids(subject: &str) -> Option<&str> {
     let (repository, _) = subject.strip_prefix("repo:")?.split_once(':')?;
     (repository.contains('/') && !repository.contains('@')).then_some(repository)
 }
 
-/// Returns the subject with ids for a token of GitHub whose subject has none.
+/// Builds the ID-based subject for a GitHub token whose `sub` claim contains only names, using the IDs in the token's
+/// other claims.
 #[must_use]
 pub fn subject_with_ids(issuer: &str, claims: &Map<String, Value>) -> Option<String> {
     let text = |name: &str| claims.text(name);

@@ -6,25 +6,25 @@ use serde_json::{Map, Value};
 
 use super::{KeyRecord, constraint::may_constrain};
 
-/// Maximum number of keys in a set.
+/// Maximum number of keys in a JWK set.
 pub const MAX_KEYS: usize = 64;
-/// Maximum size of a key id.
+/// Maximum length of a key ID, in bytes.
 pub const MAX_KEY_ID_BYTES: usize = 256;
-/// Maximum length of a key parameter: `n` of an 8192-bit RSA key has 1366 characters.
+/// Maximum encoded length of a key parameter. The `n` of an 8192-bit RSA key is 1366 characters long.
 pub const MAX_NUMBER_BYTES: usize = 1400;
 /// Maximum number of certificates in `x5c`.
 pub const MAX_CERTIFICATES: usize = 16;
 /// Maximum length of a certificate in `x5c`.
 pub const MAX_CERTIFICATE_BYTES: usize = 16 << 10;
-/// Maximum size of an issuer or constraint.
+/// Maximum length of an issuer URL or key constraint, in bytes.
 pub const MAX_URL_BYTES: usize = 2048;
 
-/// Maximum size of `kty`.
+/// Maximum length of `kty`, in bytes.
 const MAX_KIND_BYTES: usize = 16;
 
 type Members = Map<String, Value>;
 
-/// Parses a JWK set into records by key id. Errors name the invalid member.
+/// Parses a JWK set into key records indexed by key ID. Error messages identify the invalid field.
 pub(super) fn read_set(
     issuer: &str,
     jwks: &Value,
@@ -55,20 +55,20 @@ pub(super) fn read_set(
     }
 }
 
-/// A skipped key of a JWK set.
+/// A key in a JWK set that was skipped.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OddKey {
-    /// The key's position and the reason.
+    /// The key's position in the set and the reason why it was skipped.
     pub why: String,
-    /// True for a valid key with a purpose other than signing tokens, which issuers publish too.
+    /// Whether the key is valid but intended for a purpose other than signing tokens. Issuers publish such keys too.
     pub is_for_others: bool,
 }
 
-/// Splits a JWK set into the keys that [`set_keys`](super::set_keys) accepts and the others, so that one invalid key
-/// does not prevent the use of the valid ones. The caller should report skipped keys.
+/// Splits a JWK set into the keys that [`set_keys`](super::set_keys) accepts and the keys to skip, so that one invalid
+/// key does not block the valid keys. The caller should report the skipped keys.
 ///
 /// # Errors
-/// The set has no array `keys`.
+/// Fails if the set has no `keys` array.
 pub fn usable_keys(issuer: &str, jwks: &Value, discovered: Option<&str>) -> Result<(Vec<Value>, Vec<OddKey>), String> {
     let keys = jwks
         .get("keys")
@@ -96,7 +96,7 @@ pub fn usable_keys(issuer: &str, jwks: &Value, discovered: Option<&str>) -> Resu
     Ok((usable, odd))
 }
 
-/// Removes empty optional members from a key: some issuers publish `"x5c": []` and `"crv": null` with RSA keys.
+/// Removes empty optional fields from a JWK. Some issuers publish RSA keys with `"x5c": []` or `"crv": null`.
 fn without_empty_members(key: &Value) -> Value {
     let is_blank = |value: &Value| value.is_null() || value.as_array().is_some_and(Vec::is_empty) || value == "";
     let mut key = key.clone();
@@ -106,7 +106,8 @@ fn without_empty_members(key: &Value) -> Value {
     key
 }
 
-/// Parses a key and its id; `None` for a key that does not sign tokens. Errors name the invalid member.
+/// Parses a JWK into its key ID and record, or returns `None` if the key is not for signing tokens. Error messages
+/// identify the invalid field.
 fn read_one(issuer: &str, key: &Value, discovered: Option<&str>) -> Result<Option<(String, KeyRecord)>, String> {
     let key = key.as_object().ok_or_else(|| String::from(" must be an object"))?;
     if signs_tokens(key)? {
@@ -116,7 +117,8 @@ fn read_one(issuer: &str, key: &Value, discovered: Option<&str>) -> Result<Optio
     }
 }
 
-/// Whether a key can sign tokens. Issuers also publish encryption keys and keys of unsupported types.
+/// Returns whether a JWK is a token signing key of a supported type. Issuers also publish encryption keys and keys of
+/// unsupported types.
 fn signs_tokens(key: &Members) -> Result<bool, String> {
     let kind = required(key, "kty", MAX_KIND_BYTES)?;
     let known_curve = key
@@ -147,8 +149,8 @@ fn read(issuer: &str, key: &Members, discovered: Option<&str>) -> Result<(String
     ))
 }
 
-/// Returns the key given by its parameters or by its first certificate. If both are present they must agree: otherwise
-/// members might review one key while tokens are verified with the other.
+/// Returns the public key specified by a JWK's parameters or by its first certificate. If both are present, they must
+/// agree. Otherwise, members might review one key while tokens are verified with the other.
 fn public_key(key: &Members) -> Result<PeerPublicKey, String> {
     let from_parameters = key_from_parameters(key)?;
     if key.get("x5c").is_none() {
@@ -170,7 +172,7 @@ fn public_key(key: &Members) -> Result<PeerPublicKey, String> {
     }
 }
 
-/// Returns the key given by the parameters of its type. Parameters of other types are ignored.
+/// Builds the public key from the JWK parameters for its key type. Parameters for other key types are ignored.
 fn key_from_parameters(key: &Members) -> Result<Option<PeerPublicKey>, String> {
     if is_rsa(key)? {
         let (Some(n), Some(e)) = (number(key, "n")?, number(key, "e")?) else {
@@ -185,7 +187,7 @@ fn key_from_parameters(key: &Members) -> Result<Option<PeerPublicKey>, String> {
     PeerPublicKey::from_ec(curve, &x, &y).map(Some).map_err(unusable)
 }
 
-/// Whether the key is an RSA key; otherwise it is an elliptic curve key.
+/// Returns `true` for an RSA key and `false` for an elliptic curve key.
 fn is_rsa(key: &Members) -> Result<bool, String> {
     required(key, "kty", MAX_KIND_BYTES).map(|kind| kind == "RSA")
 }
@@ -217,7 +219,8 @@ fn first_certificate(key: &Members) -> Result<Vec<u8>, String> {
         .map_err(|_| ".x5c[0] is not base64".into())
 }
 
-/// Decodes a big-endian number. Accepts padding, which RFC 7515 forbids, since it is harmless.
+/// Decodes a base64url-encoded big-endian integer. Padding is accepted because it is harmless, although RFC 7515
+/// forbids it.
 fn number(key: &Members, name: &str) -> Result<Option<Vec<u8>>, String> {
     let Some(text) = text(key, name, MAX_NUMBER_BYTES)? else {
         return Ok(None);

@@ -37,7 +37,7 @@ fn table(tx: &mut Tx) -> Vec<(String, Value)> {
         .collect()
 }
 
-/// Commits a transaction and returns a new one on the result.
+/// Commits `tx` and returns a new transaction on the resulting state.
 fn committed(tx: Tx) -> Tx {
     let mut state = tx.base().clone();
     let next = TxId::new(2, state.tx_id().seqno + 1);
@@ -154,7 +154,8 @@ fn keys_come_from_key_parameters_or_the_first_certificate() {
     }
 }
 
-/// Tokens must be verified with the key that members review: the parameters for the key's type.
+/// Tokens must be verified with the key that members review, which is the key given by the parameters for the declared
+/// key type.
 #[test]
 fn key_type_and_parameters_must_match() {
     let key = key(Curve::P256);

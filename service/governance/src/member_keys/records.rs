@@ -1,4 +1,4 @@
-//! Records of the members' keys: whose a certificate is, and which spare key can sign.
+//! Member key records, which track who owns each certificate and which spare key can sign.
 
 use bytes::Bytes;
 use crypto::Certificate;
@@ -16,14 +16,14 @@ use crate::{
     wait_counters,
 };
 
-/// Table of the certificates of members who have renewed theirs: fingerprint to member id, a JSON string. It has the earlier
-/// ones too, so that none is used again.
+/// Table that maps certificate fingerprints to member IDs (as JSON strings), for members that have renewed their
+/// certificates. Replaced certificates stay in the table so that they cannot be reused.
 pub const MEMBER_CERTIFICATES: &str = "public:cgs.member_certificates";
 
-/// Name of the feature of a constitution that finds members by their present certificates.
+/// Name of the feature that a constitution declares if it looks members up by their current certificates.
 pub const RENEWED_MEMBERS: &str = "renewedMembers";
 
-/// Days after which a spare key takes the place of a lost one.
+/// Waiting period, in days, before a new spare key replaces a lost spare key.
 pub const SPARE_WAITS_DAYS: i64 = 30;
 
 pub(super) const DAY: i64 = 86_400;
@@ -39,23 +39,22 @@ pub enum SigningRole {
     Spare,
 }
 
-/// A record of [`MEMBER_KEYS`].
+/// A member's latest key change, as stored in [`MEMBER_KEYS`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct KeyChange {
-    /// The number of changes of this member, this one included.
+    /// The number of key changes that the member has made, including this one.
     pub change: u64,
-    /// Fingerprint of the member's certificate since this change.
+    /// Fingerprint of the member's certificate after this change.
     pub certificate: String,
-    /// The successor of the spare key, which is lost.
+    /// The pending successor, if the spare key has been declared lost.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_spare_key: Option<NextSpareKey>,
-    /// The spare key, PEM.
+    /// The spare public key, in PEM.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub spare_key: Option<String>,
-    /// The key that signed the change.
     pub signed_by: SigningRole,
-    /// The signed request, a COSE_Sign1 message in base64.
+    /// The signed request, as a base64-encoded COSE_Sign1 message.
     pub request: String,
 }
 
@@ -70,12 +69,12 @@ pub struct NextSpareKey {
     pub spare_key: String,
 }
 
-/// Returns the member who authenticates with the certificate of this fingerprint. `get` reads a record.
+/// Returns the ID of the member whose current certificate has this fingerprint. `get` reads a record by table and key.
 pub fn member_with(fingerprint: &str, mut get: impl FnMut(&'static str, &[u8]) -> Option<Bytes>) -> Option<String> {
     let Some(owner) = get(MEMBER_CERTIFICATES, fingerprint.as_bytes()) else {
         return get(tables::MEMBERS_CERTS, fingerprint.as_bytes()).map(|_| fingerprint.to_owned());
     };
-    // The members may have voted the certificate in as that of another member since.
+    // A later vote may have assigned the certificate to a different member, so check both candidates.
     let owner: Option<String> = serde_json::from_slice(&owner).ok();
     let candidates = [Some(fingerprint.to_owned()), owner].into_iter().flatten();
     candidates.into_iter().find(|member| {
@@ -84,8 +83,8 @@ pub fn member_with(fingerprint: &str, mut get: impl FnMut(&'static str, &[u8]) -
     })
 }
 
-/// Returns the member that a request names by its id, or by the fingerprint of a later certificate; the text itself if there is
-/// none. Clients that do not know of renewals take the fingerprint of their certificate for their id.
+/// Resolves a member ID or the fingerprint of a renewed certificate to the member ID, returning `name` unchanged if it
+/// matches no member. Clients that are unaware of renewals use their certificate's fingerprint as their ID.
 pub fn named(tx: &mut Tx, name: &str) -> String {
     if !stored::is_id(name) || tx.has(tables::MEMBERS_CERTS, name.as_bytes()) {
         return name.to_owned();
@@ -96,7 +95,7 @@ pub fn named(tx: &mut Tx, name: &str) -> String {
         .unwrap_or_else(|| name.to_owned())
 }
 
-/// Returns the member who has replaced the certificate of this fingerprint, if it is a member still.
+/// Returns the member that replaced the certificate with this fingerprint, provided that it is still a member.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`](crate::GovernanceError::Stored)
@@ -106,8 +105,9 @@ pub fn replaced_by(tx: &mut Tx, fingerprint: &str) -> Result<Option<String>> {
     Ok(owner.filter(|_| member_with(fingerprint, |table, key| tx.get(table, key)).is_none()))
 }
 
-/// Returns whether a proposal sets a member who has renewed its certificate. Only a constitution with the feature
-/// [`RENEWED_MEMBERS`] finds the member by its present certificate; others would add a second one.
+/// Returns whether a proposal contains a `set_member` action for a member that has renewed its certificate. Only a
+/// constitution with the [`RENEWED_MEMBERS`] feature recognises the member by its current certificate. Other
+/// constitutions would add a duplicate member.
 #[must_use]
 pub fn sets_renewed_member(tx: &mut Tx, proposal: &Value) -> bool {
     let set = actions_in(proposal).filter(|action| action.name == "set_member");
@@ -115,12 +115,13 @@ pub fn sets_renewed_member(tx: &mut Tx, proposal: &Value) -> bool {
     certificates.any(|fingerprint| named(tx, &fingerprint) != fingerprint)
 }
 
-/// Returns the spare key (PEM) of a member.
+/// Returns a member's current spare key, in PEM.
 pub(crate) fn spare_key(tx: &mut Tx, member_id: &str) -> Result<Option<String>> {
     spare_keys(tx, member_id).map(|keys| keys.present)
 }
 
-/// Returns whether a spare key is to take the place of a lost one, for which the service keeps the latest signed time.
+/// Returns whether any member has a pending replacement for a lost spare key. The service must track the latest signed
+/// time while a replacement is pending.
 pub(crate) fn awaits_date(tx: &mut Tx) -> Result<bool> {
     for (_, record) in tx.entries(MEMBER_KEYS) {
         if stored::parse::<KeyChange>(MEMBER_KEYS, &record)?
@@ -133,16 +134,16 @@ pub(crate) fn awaits_date(tx: &mut Tx) -> Result<bool> {
     Ok(false)
 }
 
-/// The spare keys of a member.
+/// A member's current spare key and its pending successor.
 #[derive(Default)]
 pub(super) struct SpareKeys {
-    /// The one that can sign, PEM.
+    /// The spare key that can currently sign, in PEM.
     pub(super) present: Option<String>,
-    /// Its successor, if it is lost.
+    /// The pending successor, if the current spare key has been declared lost.
     pub(super) next: Option<NextSpareKey>,
 }
 
-/// Reads the spare keys of a member. A vote that sets the member again voids them.
+/// Reads a member's spare keys. A vote that sets the member again invalidates them.
 pub(super) fn spare_keys(tx: &mut Tx, member_id: &str) -> Result<SpareKeys> {
     let Some(last) = last_change(tx, member_id)? else {
         return Ok(SpareKeys::default());
@@ -164,7 +165,7 @@ pub(super) fn spare_keys(tx: &mut Tx, member_id: &str) -> Result<SpareKeys> {
     }
 }
 
-/// Returns whether the successor of a lost spare key has waited for long enough.
+/// Returns whether the waiting period for a lost spare key's successor has elapsed.
 fn has_taken_place(tx: &mut Tx, member_id: &str, next: &NextSpareKey) -> Result<bool> {
     Ok(match wait_counters::since(tx, member_id)? {
         Some(ran) => ran >= SPARE_WAITS_DAYS * DAY,
@@ -172,7 +173,8 @@ fn has_taken_place(tx: &mut Tx, member_id: &str, next: &NextSpareKey) -> Result<
     })
 }
 
-/// Returns how long the successor of a member's spare key waits, in seconds; `None` if there is none.
+/// Returns the length of the waiting period for a member's pending spare key, in seconds, or `None` if no replacement
+/// is pending.
 pub(crate) fn successor_waits(tx: &mut Tx, member_id: &str) -> Result<Option<i64>> {
     let next = last_change(tx, member_id)?.and_then(|last| last.next_spare_key);
     Ok(next.map(|_| SPARE_WAITS_DAYS * DAY))

@@ -31,7 +31,7 @@ fn certified(key: SigningKey) -> NewKey {
     NewKey { key, certificate }
 }
 
-/// The statement about the next change of a member, with more fields.
+/// Builds the statement for a member's next key change, with `fields` added.
 fn statement(consortium: &Consortium, member: &str, fields: Value) -> Value {
     let change = body(&get(&mut consortium.tx(), member).unwrap())["change"]
         .as_u64()
@@ -45,7 +45,8 @@ fn statement(consortium: &Consortium, member: &str, fields: Value) -> Value {
     statement
 }
 
-/// A change that `new` proves, signed by `signer` as `kid`.
+/// Builds a key change request whose inner statement is signed by `new` and whose outer message is signed by `signer`
+/// under `kid`.
 fn message(kind: MessageType, statement: &Value, new: &SigningKey, (signer, kid): (&SigningKey, &str)) -> Bytes {
     let inner = sign_governance(new, "new", kind.as_str(), 7, None, statement.to_string().as_bytes()).unwrap();
     sign_governance(signer, kid, kind.as_str(), 7, None, &inner)
@@ -53,7 +54,7 @@ fn message(kind: MessageType, statement: &Value, new: &SigningKey, (signer, kid)
         .into()
 }
 
-/// Authenticates and carries out a change.
+/// Authenticates and applies a key change request.
 fn send(consortium: &mut Consortium, kind: MessageType, message: &Bytes) -> Result<Value, (u16, String)> {
     let mut tx = consortium.tx();
     let text = |error: ApiError| (error.status, format!("{} {}", error.code, error.body()));
@@ -123,7 +124,7 @@ fn d43_a_renewed_member_keeps_its_id_and_its_earlier_certificate_ends() {
     let fingerprint = new.certificate.id();
     assert_eq!(member_of_tls(&consortium, &new.certificate.to_pem()), Some(id.clone()));
     assert_eq!(member_of_tls(&consortium, &consortium.member(1).certificate), None);
-    // Both names of the member work, and only the new key.
+    // Both the member ID and the new fingerprint identify the member, but only the new key can sign.
     assert_eq!(signs_as(&consortium, &new.key, &id), Some(id.clone()));
     assert_eq!(signs_as(&consortium, &new.key, &fingerprint), Some(id.clone()));
     assert_eq!(signs_as(&consortium, &first, &id), None);
@@ -133,7 +134,7 @@ fn d43_a_renewed_member_keeps_its_id_and_its_earlier_certificate_ends() {
         (&json!(id), &json!(1), &json!("certificate"))
     );
 
-    // Again, and nothing of before comes back.
+    // A second renewal also invalidates the certificate from the first renewal.
     let third = renewed(&mut consortium, &id, (&new.key, &fingerprint), json!({}));
     assert_eq!(member_of_tls(&consortium, &new.certificate.to_pem()), None);
     assert_eq!(signs_as(&consortium, &new.key, &fingerprint), None);
@@ -148,7 +149,7 @@ fn d43_only_the_spare_key_names_another_one_and_it_wins_against_a_thief() {
     let spare = named_spare(&mut consortium, &id, (&everyday, &id)).unwrap();
     let (status, refusal) = named_spare(&mut consortium, &id, (&everyday, &id)).unwrap_err();
     assert!(status == 403 && refusal.contains("SpareKeyRequired"), "{refusal}");
-    // The thief renews, which keeps the spare key.
+    // The attacker renews the certificate, which leaves the spare key in place.
     let thief = renewed(&mut consortium, &id, (&everyday, &id), json!({}));
     assert!(named_spare(&mut consortium, &id, (&thief.key, &id)).is_err());
     let owner = renewed(
@@ -183,7 +184,7 @@ fn d43_the_everyday_key_replaces_a_lost_spare_key_after_thirty_days() {
         send(consortium, kind, &message).unwrap();
         new
     };
-    // The service runs, and another member signs a date far ahead.
+    // Advance the service's running time while another member signs a request dated far in the future.
     let pass = |consortium: &mut Consortium, seconds: i64| {
         let mut tx = consortium.tx();
         crate::running_time::add(&mut tx, seconds).unwrap();
@@ -207,12 +208,13 @@ fn d43_the_everyday_key_replaces_a_lost_spare_key_after_thirty_days() {
     );
     pass(&mut consortium, 30 * DAY - 1);
     assert_eq!(present(&consortium), lost.public().to_pem(), "one second is missing");
-    // The owner still has the spare key: a thief of the everyday key has called it lost.
+    // An attacker with the signing key declared the spare key lost, but the owner still has it and cancels the
+    // replacement by using it.
     let renewed_key = renewed(&mut consortium, &id, (&lost, &id), json!({}));
     pass(&mut consortium, 30 * DAY);
     assert_eq!(present(&consortium), lost.public().to_pem());
 
-    // Now it is lost. A renewal with the everyday key changes nothing about that.
+    // This time the spare key really is lost. A renewal with the signing key does not cancel the pending replacement.
     let next = replace(&mut consortium, &renewed_key.key);
     let latest = renewed(&mut consortium, &id, (&renewed_key.key, &id), json!({}));
     pass(&mut consortium, 30 * DAY);
@@ -271,10 +273,11 @@ fn a_change_takes_effect_once_at_one_service_and_for_one_member() {
             "{field}: {refusal}"
         );
     }
-    // The key of the certificate has to sign too.
+    // The new certificate's key must sign the statement too.
     let unproven = message(kind, &right, &key, (&key, &id));
     assert_eq!(send(&mut consortium, kind, &unproven).unwrap_err().0, 400);
-    // The same key with a new certificate: the request still verifies, and is not taken again.
+    // Renew with the same key, so that the request's signature still verifies afterwards. A replay must be rejected
+    // anyway.
     let same = certified(SigningKey::from_pem(&key.to_pem().unwrap()).unwrap());
     let right = statement(&consortium, &id, json!({ "certificate": same.certificate.to_pem() }));
     let change = message(kind, &right, &same.key, (&key, &id));

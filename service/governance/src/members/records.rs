@@ -1,4 +1,4 @@
-//! Records of members, and their part in decisions and recoveries.
+//! Member records, and each member's role in votes and recoveries.
 
 use bytes::Bytes;
 use kv::Tx;
@@ -34,12 +34,11 @@ pub enum RecoveryRole {
 /// A member's record in `members.info`.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 pub struct MemberInfo {
-    /// Status.
     pub status: Status,
-    /// Data attached by the consortium.
+    /// Arbitrary data that the consortium has attached to the member.
     #[serde(default)]
     pub member_data: Value,
-    /// Explicit role; by default it depends on the encryption key.
+    /// The explicitly assigned recovery role. If `None`, the role depends on whether the member has an encryption key.
     pub recovery_role: Option<RecoveryRole>,
 }
 
@@ -50,20 +49,20 @@ impl MemberInfo {
         protocol::given_name(&self.member_data)
     }
 
-    /// Returns whether the vote of this member counts.
+    /// Returns whether this member's vote counts.
     #[must_use]
     pub fn is_counted(&self) -> bool {
         protocol::is_counted(&self.member_data)
     }
 
-    /// Returns whether the member takes part in decisions: it is active and counted.
+    /// Returns whether this is a voting member, meaning that it is active and its vote counts.
     #[must_use]
     pub fn decides(&self) -> bool {
         self.status == Status::Active && self.is_counted()
     }
 }
 
-/// Reads the record of a member.
+/// Reads a member's record.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`](crate::GovernanceError::Stored)
@@ -71,7 +70,7 @@ pub fn info(tx: &mut Tx, member_id: &str) -> Result<Option<MemberInfo>> {
     stored::json(tx, tables::MEMBERS_INFO, member_id.as_bytes())
 }
 
-/// Returns a member's role in a recovery: by default that of a participant if the member has an encryption key.
+/// Returns a member's recovery role. Without an explicit role, a member is a participant if it has an encryption key.
 pub fn recovery_role(tx: &mut Tx, member_id: &str, info: &MemberInfo) -> RecoveryRole {
     let has_key = tx.has(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, member_id.as_bytes());
     info.recovery_role.unwrap_or(if has_key {
@@ -81,7 +80,7 @@ pub fn recovery_role(tx: &mut Tx, member_id: &str, info: &MemberInfo) -> Recover
     })
 }
 
-/// Returns all members with their records, ordered by id.
+/// Returns all members with their records, ordered by ID.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`](crate::GovernanceError::Stored)

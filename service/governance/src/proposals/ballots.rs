@@ -1,4 +1,4 @@
-//! Ballots of members on open proposals.
+//! Members' ballots on open proposals.
 
 use handler::{ApiError, Result};
 use kv::Tx;
@@ -9,15 +9,18 @@ use super::{
 };
 use crate::{ServiceContext, envelope::Signed, proposals, recovery, scripts::Scripts, stored};
 
-/// Maximum size of a ballot. Ballots are part of the proposal's record, which is read often while the proposal is open.
+/// Maximum size of a ballot, in bytes. Ballots are stored in the proposal's record, which is read frequently while the
+/// proposal is open.
 const MAX_BYTES: usize = 32 << 10;
 
-/// `POST /gov/members/proposals/{proposalId}/ballots/{memberId}:submit`: records a ballot and resolves the proposal. A
-/// repeated ballot is not recorded again, but the proposal is resolved again (D6).
+/// Handles `POST /gov/members/proposals/{proposalId}/ballots/{memberId}:submit`, which records a ballot and resolves
+/// the proposal. A duplicate ballot is not recorded again, but still causes the proposal to be resolved again (D6).
 ///
 /// # Errors
-/// 400 `InvalidResourceName`, `ProposalNotOpen`, `InvalidInput`, `VoteAlreadyExists`; 404 `ProposalNotFound`; 500 if
-/// the constitution cannot resolve the proposal; 503 if no script host is free.
+/// - 400 `InvalidResourceName`, `ProposalNotOpen`, `InvalidInput` or `VoteAlreadyExists`.
+/// - 404 `ProposalNotFound`.
+/// - 500 if the constitution cannot resolve the proposal.
+/// - 503 if no script host is available.
 pub fn submit(
     tx: &mut Tx,
     signed: &Signed,
@@ -43,8 +46,8 @@ pub fn submit(
     if !is_new && is_ended_by_repeat(tx, signed, proposal_id)? {
         proposals::rewrite(tx, proposal_id);
     }
-    // Every reader of the ledger can repeat a ballot, which must not make the ledger grow. If it leads to a decision,
-    // however, the decision is recorded with it (D39).
+    // Anyone who can read the ledger can replay a ballot, so a duplicate must not grow the ledger. If the duplicate
+    // does lead to a decision, record the ballot together with that decision (D39).
     if !is_new && !tx.is_read_only() {
         record_history(tx, signed);
     }
@@ -54,12 +57,13 @@ pub fn submit(
     Ok(decided)
 }
 
-/// Checks the quota of a member for a new ballot. [`submit`] does not check it, since that would make ballots on
-/// different proposals conflict. Call this first, once the member's previous ballot is committed.
+/// Checks that a new ballot fits within the member's quota. [`submit`] skips this check, because it would make ballots
+/// on different proposals conflict. Call this function before submitting, once the member's previous ballot has been
+/// committed.
 ///
 /// # Errors
-/// 400 `TooManyOpenProposals`, and the errors of [`submit`] for an unknown proposal, which may be created a moment
-/// later.
+/// Returns 400 `TooManyOpenProposals` if the quota is exceeded. An unknown proposal causes the same errors as in
+/// [`submit`], because the proposal could be created a moment later.
 pub fn check_quota(tx: &mut Tx, signed: &Signed, proposal_id: &str, member_id: &str) -> Result {
     check_signed_id(signed, proposal_id)?;
     check_member(signed, member_id)?;
@@ -70,10 +74,10 @@ pub fn check_quota(tx: &mut Tx, signed: &Signed, proposal_id: &str, member_id: &
     records::check_ballot_quota(tx, member_id, signed.payload.len())
 }
 
-/// Whether a ballot has no effect: the member has voted already, or the proposal is not open.
+/// Returns whether a ballot would have no effect, because the member has already voted or the proposal is not open.
 ///
 /// # Errors
-/// 500 if the record is damaged.
+/// Returns 500 if the proposal's record is corrupt.
 pub fn is_known(tx: &mut Tx, signed: &Signed) -> Result<bool> {
     let info = ProposalInfo::read(tx, signed.proposal_id.as_deref().unwrap_or_default())?;
     Ok(info.is_none_or(|info| info.state != ProposalState::Open || info.ballots.contains_key(&signed.member_id)))
@@ -102,7 +106,7 @@ fn parse(payload: &[u8]) -> Result<String> {
     Ok(ballot)
 }
 
-/// Adds a ballot to the record. Returns false for a repeated ballot.
+/// Adds a ballot to a proposal's record. Returns `false` if the member has already submitted the same ballot.
 fn add(info: &mut ProposalInfo, member_id: &str, ballot: String, proposal_id: &str) -> Result<bool> {
     match info.ballots.get(member_id) {
         None => {

@@ -1,4 +1,4 @@
-//! New proposals: their validation by the constitution, and their first decision.
+//! Validates new proposals with the constitution, records them and runs their first resolution.
 
 use std::fmt::Display;
 
@@ -20,22 +20,25 @@ use crate::{
     scripts::{ScriptFault, ScriptRequest, Scripts},
 };
 
-/// Maximum size of the constitution's reason for a refusal, which may quote the whole proposal.
+/// Maximum size of the constitution's rejection reason, in bytes. The reason may quote the whole proposal.
 const MAX_DESCRIPTION_BYTES: usize = 16 << 10;
 
-/// Proof that the constitution has validated a payload.
+/// Proof that the constitution has validated a proposal payload.
 #[derive(Debug, Clone)]
 pub struct Validated {
     payload: Bytes,
 }
 
-/// Validates a new proposal with the constitution. Writes nothing.
+/// Validates a new proposal with the constitution, without writing anything.
 ///
-/// The result is valid on another state only if this transaction's read set is; otherwise validate again.
+/// The result holds for another state only if this transaction's read set is still valid in that state. Otherwise,
+/// validate again.
 ///
 /// # Errors
-/// 400 `ProposalFailedToValidate` with the constitution's reason; 400 `InvalidInput` for a payload that is not UTF-8;
-/// 500 for a defect of the constitution; 503 if no script host is free.
+/// - 400 `ProposalFailedToValidate` with the constitution's reason.
+/// - 400 `InvalidInput` if the payload is not UTF-8.
+/// - 500 if the constitution is defective.
+/// - 503 if no script host is available.
 pub fn validate(tx: &mut Tx, signed: &Signed, scripts: &mut Scripts<'_>) -> Result<Validated> {
     let text = std::str::from_utf8(&signed.payload)
         .map_err(|why| ApiError::bad_request("InvalidInput", format!("The proposal is not valid UTF-8: {why}.")))?;
@@ -54,10 +57,11 @@ pub fn validate(tx: &mut Tx, signed: &Signed, scripts: &mut Scripts<'_>) -> Resu
     })
 }
 
-/// Checks that all parsers agree on a proposal (as in I-JSON, RFC 7493). JavaScript accepts deep nesting and lone
-/// surrogates that other parsers reject, which would make proposals and records unreadable for them. It also uses the
-/// last of duplicate members and rounds large integers, so that members could vote on something else than what is
-/// applied.
+/// Checks that all JSON parsers interpret a proposal in the same way (as in I-JSON, RFC 7493).
+///
+/// JavaScript accepts deep nesting and lone surrogates that other parsers reject, which would make proposals and
+/// records unreadable to those parsers. It also keeps the last of any duplicate fields and rounds large integers, so
+/// members could vote on something other than what is applied.
 fn check_interoperable(text: &str) -> Result {
     match from_kept_json(text.as_bytes()) {
         Ok(_) => Ok(()),
@@ -73,7 +77,7 @@ fn not_interoperable(why: &impl Display) -> ApiError {
     ApiError::bad_request("ProposalFailedToValidate", message)
 }
 
-/// Whether a value contains an integer that JavaScript, where all numbers are doubles, rounds.
+/// Returns whether a value contains an integer that JavaScript would round when converting it to a double.
 fn has_rounded_integer(value: &Value) -> bool {
     match value {
         Value::Number(number) if !number.is_f64() => changed_number(number.to_string().as_bytes()).is_some(),
@@ -83,23 +87,25 @@ fn has_rounded_integer(value: &Value) -> bool {
     }
 }
 
-/// Refuses a proposal with a number that JavaScript rounds, including fractions. Existing ledgers contain such
-/// fractions, so this is checked on submission only, and not by [`validate`], which audits repeat.
+/// Rejects a proposal that contains any number that JavaScript would round, including fractions. Existing ledgers
+/// contain such fractions, so this check runs only on submission and not in [`validate`], which audits replay.
 ///
 /// # Errors
-/// 400 `ProposalFailedToValidate` with the number.
+/// Returns 400 `ProposalFailedToValidate` with the offending number.
 pub fn check_numbers(signed: &Signed) -> Result {
     changed_number(&signed.payload).map_or(Ok(()), |number| Err(not_interoperable(&number)))
 }
 
-/// `POST /gov/members/proposals:create`: records a validated proposal and resolves it, which may decide it immediately.
+/// Handles `POST /gov/members/proposals:create`, which records a validated proposal and resolves it. The proposal may
+/// be decided immediately.
 ///
-/// The id of the proposal depends on `root`, the Merkle root of the transaction's base, so the transaction must
-/// directly follow it.
+/// The proposal ID is derived from `root`, the Merkle root of the transaction's base state, so the transaction must
+/// commit directly after that state.
 ///
 /// # Errors
-/// 400 `InvalidCreatedAt`, `ProposalReplay`, `ProposalCreatedTooLongAgo`, `TooManyOpenProposals`; 500 if the
-/// constitution cannot resolve the proposal; 503 if no script host is free.
+/// - 400 `InvalidCreatedAt`, `ProposalReplay`, `ProposalCreatedTooLongAgo` or `TooManyOpenProposals`.
+/// - 500 if the constitution cannot resolve the proposal.
+/// - 503 if no script host is available.
 pub fn create(
     tx: &mut Tx,
     signed: &Signed,
@@ -133,8 +139,8 @@ pub fn create(
     Ok(decided)
 }
 
-/// Maps a failure of `validate`. An exception is caused by the proposal and answered 400 (D4); other failures are the
-/// constitution's.
+/// Converts a failure of the constitution's `validate` to an API error. An exception is blamed on the proposal and
+/// returns 400 (D4). Other failures are blamed on the constitution.
 fn refused(fault: ScriptFault) -> ApiError {
     match fault {
         ScriptFault::Script(failure) | ScriptFault::Limit(failure) => {

@@ -1,4 +1,4 @@
-//! Proposal preview: the effect of an open proposal, computed on the current state without committing it.
+//! Previews the effect of an open proposal by running it on the current state without committing.
 
 use base64::prelude::*;
 use bytes::Bytes;
@@ -19,30 +19,31 @@ use crate::{
     stored::{self, answer},
 };
 
-/// Maximum number of missing voters for which the preview determines whose votes are needed. Each takes a call of
-/// `resolve`.
+/// Maximum number of outstanding voters for which the preview works out whose votes are needed. Each voter costs one
+/// call to `resolve`.
 const MAX_TRIALS: usize = 16;
 
-/// The requester and time of a preview.
+/// The member requesting a preview, and the time of the request.
 #[derive(Debug, Clone, Copy)]
 pub struct Viewer<'a> {
-    /// The requesting member, as the caller for the script queue.
+    /// The requesting member, which the script queue treats as the caller.
     pub member_id: &'a str,
-    /// The time of `Date` in scripts: seconds since 1970.
+    /// The time that `Date` returns in scripts, in Unix seconds.
     pub now: i64,
 }
 
-/// Predicted result of the votes.
+/// The predicted outcome of the vote on a proposal.
 struct Prediction {
-    /// The state if all missing votes are yes.
+    /// The proposal's state if every member that has not yet voted votes yes.
     would_be: ProposalState,
-    /// Members whose votes are needed for the acceptance. `None` if there are too many to determine.
+    /// Members whose votes are needed to accept the proposal, or `None` if there are too many outstanding voters to
+    /// check.
     waiting_for: Option<Vec<String>>,
-    /// Votes so far.
+    /// The votes cast so far.
     cast: BallotResults,
 }
 
-/// Predicted result of `apply`.
+/// The predicted result of running the constitution's `apply`.
 #[derive(Default)]
 struct Changes {
     writes: Vec<Value>,
@@ -50,16 +51,18 @@ struct Changes {
     failure: Option<ScriptFailure>,
 }
 
-/// `GET /gov/members/proposals/{proposalId}/effect`, not part of CCF: runs the ballots, `resolve` and `apply` of an
-/// open proposal as if all needed votes were yes, and returns the resulting writes. The transaction must not be
-/// committed. The response stays valid as long as the transaction's read set does.
+/// Handles `GET /gov/members/proposals/{proposalId}/effect`, which is not part of CCF. Runs the ballots, `resolve` and
+/// `apply` for an open proposal as if all the required votes were yes, and returns the resulting writes. The
+/// transaction must not be committed. The response remains valid for as long as the transaction's read set does.
 ///
-/// `context` must contain dummy secrets and an issuer with a key other than the service's, so that a preview creates no
-/// recovery shares or certificates without a vote. The response omits internal tables.
+/// `context` must contain dummy secrets and an issuer that does not use the service key, so that a preview cannot
+/// create recovery shares or certificates without a vote. The response omits internal tables.
 ///
 /// # Errors
-/// 400 `InvalidResourceName`, `ProposalNotOpen`; 404 `ProposalNotFound`; 500 if the constitution cannot resolve the
-/// proposal; 503 if no script host is free.
+/// - 400 `InvalidResourceName` or `ProposalNotOpen`.
+/// - 404 `ProposalNotFound`.
+/// - 500 if the constitution cannot resolve the proposal.
+/// - 503 if no script host is available.
 pub fn preview(
     tx: &mut Tx,
     proposal_id: &str,
@@ -120,7 +123,7 @@ fn missing_voters(tx: &mut Tx, info: &ProposalInfo) -> Result<Vec<String>> {
         .collect())
 }
 
-/// Changes the record to the accepted state that `apply` would read.
+/// Marks the proposal record as accepted with the predicted votes, which is how `apply` would see it.
 fn accept(info: &mut ProposalInfo, prediction: &Prediction) {
     let votes = prediction.cast.with_yes(prediction.waiting_for.iter().flatten());
     info.state = ProposalState::Accepted;
@@ -175,22 +178,22 @@ fn describe(proposal_id: &str, prediction: Prediction, changes: Changes) -> Valu
 
 // JSON representation of writes and effects in a proposal preview.
 
-/// Prefixes of omitted tables: the service's internal records, including recovery shares and wrapped secrets.
+/// Prefixes of the tables omitted from a preview. They hold the service's internal records, including recovery shares
+/// and wrapped secrets.
 const HIDDEN: [&str; 2] = ["public:ccf.internal.", "public:cgs."];
 
-/// Representation of a record's values.
+/// How a record's values are represented in a preview.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Format {
-    /// JSON, if it serializes to exactly these bytes.
+    /// JSON. Used only if reserialising the value yields exactly the stored bytes.
     Json,
-    /// Text.
     Text,
-    /// Base64.
     Base64,
 }
 
-/// Returns the changed records: table, key (omitted for tables with a single record), values before and after (omitted
-/// if absent), and the format of both. Omits unchanged records and that of the proposal itself.
+/// Returns the records that the proposal would change, excluding the proposal's own record. Each entry has the table,
+/// the key (omitted for single-record tables), the values before and after (omitted if absent), and the format of those
+/// values.
 fn writes(tx: &Tx, proposal: &UndecidedProposal<'_, '_>) -> Vec<Value> {
     let own = |table: &str, key: &Bytes| table == tables::PROPOSALS_INFO && **key == *proposal.id.as_bytes();
     let mut shown = Vec::new();
@@ -243,7 +246,7 @@ fn name_of(key: &Bytes) -> Value {
 impl Format {
     fn of(value: &[u8]) -> Self {
         let json = serde_json::from_slice::<Value>(value).ok();
-        // Duplicate members and other notations would be lost.
+        // Require an exact round trip, because parsing would hide duplicate fields and differences in notation.
         if json.is_some_and(|json| *json.to_string().as_bytes() == *value) {
             Self::Json
         } else if std::str::from_utf8(value).is_ok() {

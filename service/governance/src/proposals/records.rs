@@ -1,4 +1,4 @@
-//! Records of proposals, and the index of open ones.
+//! Proposal records and the index of open proposals.
 
 use std::{
     collections::BTreeMap,
@@ -36,7 +36,6 @@ pub enum ProposalState {
 }
 
 impl ProposalState {
-    /// Returns the name in lower case.
     pub(super) fn lower(self) -> String {
         format!("{self:?}").to_lowercase()
     }
@@ -53,40 +52,39 @@ pub struct ScriptFailure {
     pub trace: Option<String>,
 }
 
-/// The record in `proposals_info`. The order of fields is that of CCF.
+/// A proposal's record in `proposals_info`. The fields are in the same order as in CCF.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProposalInfo {
-    /// Member id to the text of its ballot.
+    /// Ballot scripts, by member ID.
     #[serde(default)]
     pub ballots: BTreeMap<String, String>,
-    /// The failure of `apply`, in state Failed.
+    /// The error from `apply`, if the proposal's state is Failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<ScriptFailure>,
-    /// Votes by member id, once resolved.
+    /// Votes by member ID. Set once the proposal is resolved.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub final_votes: Option<BTreeMap<String, bool>>,
-    /// Ballots that exceeded a limit, by member id. They count as failed and are not run again (D41). Not in CCF.
+    /// Ballots that exceeded a resource limit, by member ID. They count as failed and are not run again (D41). CCF has
+    /// no such field.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub limited_ballots: BTreeMap<String, ScriptFailure>,
-    /// The proposer.
     pub proposer_id: String,
-    /// State.
     pub state: ProposalState,
-    /// Failures of ballots by member id, once resolved.
+    /// Ballot failures by member ID. Set once the proposal is resolved.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub vote_failures: Option<BTreeMap<String, ScriptFailure>>,
 }
 
 impl ProposalInfo {
-    /// Reads the record of a proposal.
+    /// Reads the record of a proposal that must exist.
     ///
     /// # Errors
-    /// 404 `ProposalNotFound`; 500 if the record is damaged.
+    /// Returns 404 `ProposalNotFound` if there is no record, or 500 if the record is corrupt.
     pub(super) fn existing(tx: &mut Tx, proposal_id: &str) -> Result<Self> {
         Self::read(tx, proposal_id)?.ok_or_else(|| not_found(proposal_id))
     }
 
-    /// Checks that a proposal is open: only such ones can do `what`.
+    /// Checks that the proposal is open. `what` completes the error message "only open proposals …".
     pub(super) fn check_open(&self, proposal_id: &str, what: &str) -> Result {
         if self.state == ProposalState::Open {
             return Ok(());
@@ -110,7 +108,7 @@ impl ProposalInfo {
         }
     }
 
-    /// Reads the record of a proposal.
+    /// Reads a proposal's record, if there is one.
     ///
     /// # Errors
     /// [`GovernanceError::Stored`]
@@ -131,23 +129,23 @@ impl ProposalInfo {
     }
 }
 
-// The index of open proposals, and the quotas of members for them.
+// The index of open proposals, and members' quotas for open proposals.
 //
-// Resolved proposals are kept (D5), so a scan for open ones would become ever longer. Every write of a proposal's
-// record updates the index: through `ProposalInfo::put`, or through `reindex` for writes of `apply`. Readers still
-// check the state in the record.
+// Resolved proposals are retained (D5), so without an index a scan for open proposals would grow without bound. Every
+// write to a proposal record updates the index, either through `ProposalInfo::put` or, for writes made by `apply`,
+// through `reindex`. Readers still check the state in the record itself.
 
-/// Maximum number of open proposals of a member.
+/// Maximum number of open proposals per member.
 pub(super) const MAX_OPEN: usize = 100;
 
-/// Maximum total size of a member's open proposals: two of the maximum request size.
+/// Maximum total size of a member's open proposals, in bytes. This is twice the maximum request size.
 pub(super) const MAX_OPEN_BYTES: usize = 2 << 20;
 
-/// Maximum total size of a member's ballots on open proposals, as JSON. A new constitution drops all open proposals, so
-/// one script must be able to write all their records.
+/// Maximum total JSON-encoded size of a member's ballots on open proposals, in bytes. Setting a new constitution drops
+/// all open proposals, so a single script must be able to rewrite all their records.
 const MAX_BALLOT_BYTES: usize = 1 << 20;
 
-/// Adds an open proposal to the index, or removes any other. Writes only changes.
+/// Adds a proposal to the index if it is open, and removes it otherwise. Writes only if the index changes.
 fn update_index(tx: &mut Tx, proposal_id: &[u8], state: Option<ProposalState>) {
     let is_open = state == Some(ProposalState::Open);
     if tx.has(OPEN_PROPOSALS, proposal_id) == is_open {
@@ -159,7 +157,7 @@ fn update_index(tx: &mut Tx, proposal_id: &[u8], state: Option<ProposalState>) {
     }
 }
 
-/// Returns the ids of all open proposals.
+/// Returns the IDs of all open proposals.
 pub(super) fn ids(tx: &mut Tx) -> Result<Vec<String>, GovernanceError> {
     let mut ids = Vec::new();
     for (id, _) in tx.entries(OPEN_PROPOSALS) {
@@ -170,7 +168,7 @@ pub(super) fn ids(tx: &mut Tx) -> Result<Vec<String>, GovernanceError> {
     Ok(ids)
 }
 
-/// Returns the ids of all open proposals in order of creation. After a change of members each may be decidable (D20).
+/// Returns the IDs of all open proposals in creation order. A membership change can make any of them decidable (D20).
 ///
 /// # Errors
 /// [`GovernanceError::Stored`]
@@ -183,10 +181,10 @@ pub fn open_ids(tx: &mut Tx) -> Result<Vec<String>, GovernanceError> {
     Ok(ids)
 }
 
-/// Returns the ids of the open proposals that have an action about a subject, which is written `ACTION/FIELD/ID`.
+/// Returns the IDs of the open proposals that contain an action about `subject`, which has the form `ACTION/FIELD/ID`.
 ///
 /// # Errors
-/// [`GovernanceError::Stored`] for an invalid record.
+/// Returns [`GovernanceError::Stored`] for an invalid record.
 pub(crate) fn about(tx: &mut Tx, subject: &str) -> Result<Vec<String>, GovernanceError> {
     let mut parts = subject.splitn(3, '/');
     let (Some(name), Some(field), Some(id)) = (parts.next(), parts.next(), parts.next()) else {
@@ -200,7 +198,7 @@ pub(crate) fn about(tx: &mut Tx, subject: &str) -> Result<Vec<String>, Governanc
         let Some(text) = tx.get(tables::PROPOSALS, &proposal) else {
             continue;
         };
-        // Hashes of two subjects can be equal.
+        // Subject hashes can collide, so confirm a cache hit by parsing the proposal.
         if known.may_be_about(&proposal, &text, (name, field, id))
             && subjects(&stored::parse(tables::PROPOSALS, &text)?).any(|own| own == (name, field, id))
             && Head::of_open(tx, &proposal)?.is_some()
@@ -211,10 +209,10 @@ pub(crate) fn about(tx: &mut Tx, subject: &str) -> Result<Vec<String>, Governanc
     Ok(found)
 }
 
-/// Name of an action, field of its arguments, and the text there.
+/// What an action is about, as (action name, argument field, the field's string value).
 type Subject<'a> = (&'a str, &'a str, &'a str);
 
-/// Returns the subjects of a proposal.
+/// Returns one subject for each string argument of each action in a proposal.
 fn subjects(proposal: &Value) -> impl Iterator<Item = Subject<'_>> {
     actions_in(proposal).flat_map(|action| {
         let fields = action.arguments.as_object().into_iter().flatten();
@@ -222,25 +220,27 @@ fn subjects(proposal: &Value) -> impl Iterator<Item = Subject<'_>> {
     })
 }
 
-/// Each decision about a contract looks for it in all open proposals. Their texts can have many megabytes together, so each is
-/// parsed once.
+/// Caches the subjects of proposals. Every decision about a contract searches all open proposals for that contract, and
+/// their combined size can be many megabytes, so each proposal is parsed only once.
 static SUBJECTS: Mutex<KnownSubjects> = Mutex::new(KnownSubjects(BTreeMap::new()));
 
-/// Texts of proposals with the sorted hashes of their subjects, by proposal.
+/// Maps each proposal ID to the proposal's text and the sorted hashes of its subjects.
 struct KnownSubjects(BTreeMap<Bytes, (Bytes, Vec<u64>)>);
 
 impl KnownSubjects {
-    /// Returns false if no action of the proposal is about the subject.
+    /// Returns `false` if the proposal definitely has no action about `subject`. A `true` result can be a hash
+    /// collision.
     fn may_be_about(&mut self, proposal: &Bytes, text: &Bytes, subject: Subject<'_>) -> bool {
         let hash = hash_of(subject);
         if let Some((parsed, hashes)) = self.0.get_mut(proposal)
             && stored::is_same(parsed, text)
         {
-            // The next comparison finds it at this place in memory.
+            // Share the caller's buffer, so that the next comparison can succeed by pointer equality.
             parsed.clone_from(text);
             return hashes.binary_search(&hash).is_ok();
         }
-        // Only an earlier release has accepted a text that cannot be parsed. It is about nothing.
+        // Only older versions of cgs accepted proposals that cannot be parsed. Treat such a proposal as having no
+        // subjects.
         let parsed: Value = serde_json::from_slice(text).unwrap_or_default();
         let mut hashes: Vec<u64> = subjects(&parsed).map(hash_of).collect();
         hashes.sort_unstable();
@@ -249,7 +249,7 @@ impl KnownSubjects {
         is_found
     }
 
-    /// Forgets all proposals once there are many more than are open.
+    /// Clears the cache once it holds many more proposals than are open.
     fn make_room(&mut self, open: usize) {
         if self.0.len() > 2 * open + MAX_OPEN {
             self.0.clear();
@@ -263,11 +263,11 @@ fn hash_of(subject: Subject<'_>) -> u64 {
     hasher.finish()
 }
 
-/// Checks a member's quota for a new proposal of `text` bytes. Some scripts read all open proposals and have a read
-/// limit, so without a quota one member could block all decisions.
+/// Checks that a new proposal of `text` bytes fits within the member's quota. Some scripts read all open proposals and
+/// are subject to a read limit, so without a quota one member could block all decisions.
 ///
 /// # Errors
-/// 400 `TooManyOpenProposals`; 500 if a record is damaged.
+/// Returns 400 `TooManyOpenProposals` if the quota is exceeded, or 500 if a record is corrupt.
 pub(super) fn check_quota(tx: &mut Tx, member_id: &str, text: usize) -> Result {
     let mut count = 1;
     let mut bytes = text;
@@ -287,10 +287,10 @@ pub(super) fn check_quota(tx: &mut Tx, member_id: &str, text: usize) -> Result {
     Err(ApiError::bad_request("TooManyOpenProposals", message))
 }
 
-/// Checks a member's quota for a new ballot of `bytes` bytes as JSON.
+/// Checks that a new ballot, whose JSON encoding is `bytes` long, fits within the member's quota.
 ///
 /// # Errors
-/// 400 `TooManyOpenProposals`; 500 if a record is damaged.
+/// Returns 400 `TooManyOpenProposals` if the quota is exceeded, or 500 if a record is corrupt.
 pub(super) fn check_ballot_quota(tx: &mut Tx, member_id: &str, bytes: usize) -> Result {
     let earlier = naming(tx, member_id)?
         .into_iter()
@@ -306,14 +306,14 @@ pub(super) fn check_ballot_quota(tx: &mut Tx, member_id: &str, bytes: usize) -> 
     Err(ApiError::bad_request("TooManyOpenProposals", message))
 }
 
-/// Returns the size of a text as JSON, where escaping turns one byte into up to six.
+/// Returns the JSON-encoded length of a string, without the quotes. Escaping can expand one byte to six.
 fn json_size(text: &str) -> usize {
     Value::from(text).to_string().len().saturating_sub(2)
 }
 
-/// Returns the records of the open proposals that name a member, as their proposer or as a voter.
+/// Returns the records of the open proposals in which a member is the proposer or a voter.
 fn naming(tx: &mut Tx, member_id: &str) -> Result<Vec<ProposalInfo>, GovernanceError> {
-    // Only texts that can name it are parsed.
+    // To save work, parse only the records that could contain the member ID, either literally or escaped.
     let may_name = |text: &str| text.contains(member_id) || text.contains("\\u");
     let mut found = Vec::new();
     for (id, _) in tx.entries(OPEN_PROPOSALS) {
@@ -340,10 +340,10 @@ pub(super) fn written_by(writes: &[TableWrite]) -> Vec<Vec<u8>> {
         .collect()
 }
 
-/// Updates the index after writes of a script.
+/// Updates the index of open proposals after a script has written the records in `ids`.
 ///
 /// # Errors
-/// [`GovernanceError::Stored`] for an invalid record.
+/// Returns [`GovernanceError::Stored`] for an invalid record.
 pub(super) fn reindex(tx: &mut Tx, ids: &[Vec<u8>]) -> Result<(), GovernanceError> {
     for id in ids {
         let info: Option<ProposalInfo> = stored::json(tx, tables::PROPOSALS_INFO, id)?;
@@ -352,7 +352,7 @@ pub(super) fn reindex(tx: &mut Tx, ids: &[Vec<u8>]) -> Result<(), GovernanceErro
     Ok(())
 }
 
-/// The part of a stored [`ProposalInfo`] that does not grow with its ballots.
+/// The fields of a stored [`ProposalInfo`] whose size does not depend on the ballots.
 #[derive(Deserialize)]
 struct Head {
     proposer_id: String,
@@ -360,7 +360,7 @@ struct Head {
 }
 
 impl Head {
-    /// Reads that of a proposal, if it is open.
+    /// Reads a proposal's proposer and state, returning `None` unless the proposal is open.
     fn of_open(tx: &mut Tx, proposal_id: &[u8]) -> Result<Option<Self>, GovernanceError> {
         let head: Option<Self> = stored::json(tx, tables::PROPOSALS_INFO, proposal_id)?;
         Ok(head.filter(|head| head.state == ProposalState::Open))

@@ -1,9 +1,9 @@
 //! Replay protection for signed proposals.
 //!
-//! The service remembers a window of recent requests of each member (CCF, `recent_cose_proposals_window_size`). CCF
-//! refuses a request older than the median of that window, since it may be a forgotten one. Here it is accepted if it
-//! provably is not; otherwise a member who once signed with a clock ahead of time could not propose again until that
-//! time.
+//! The service remembers a window of each member's recent requests (`recent_cose_proposals_window_size` in CCF). CCF
+//! rejects a request that is older than the window's median, because it could be a replay of a forgotten request. This
+//! module accepts such a request if it is provably not a replay. Otherwise, a member that once signed with a clock set
+//! in the future could not propose again until that time.
 
 use std::collections::BTreeSet;
 
@@ -21,11 +21,11 @@ use crate::{
     stored,
 };
 
-/// Maximum time between signing and submission, in seconds, for a request older than the median.
+/// Maximum time between signing and submission for a request that is older than the replay window's median, in seconds.
 const MAX_DELAY_SECONDS: i64 = 15 * 60;
 
-/// Refuses a repeated proposal before the constitution validates it, which costs much more: every reader of the ledger
-/// can send old requests. `now` is in seconds since 1970.
+/// Rejects a replayed proposal before the much more expensive validation by the constitution, because anyone who can
+/// read the ledger can resend old requests. `now` is in Unix seconds.
 ///
 /// # Errors
 /// 400 `InvalidCreatedAt`, `ProposalReplay`, `ProposalCreatedTooLongAgo`
@@ -37,7 +37,7 @@ pub fn check(tx: &mut Tx, signed: &Signed, now: i64) -> Result {
     }
 }
 
-/// Records the request of a proposal. Does not depend on the clock, so that an audit can repeat the decision.
+/// Records a proposal request for replay protection. Does not use the clock, so that an audit can replay the decision.
 pub(super) fn remember(tx: &mut Tx, signed: &Signed, digest: &[u8; 32], proposal_id: &str) -> Result {
     let request = NewRequest::read(tx, signed, digest)?;
     request.check_forgotten(tx, signed)?;
@@ -49,18 +49,19 @@ pub(super) fn remember(tx: &mut Tx, signed: &Signed, digest: &[u8; 32], proposal
         Value::from(proposal_id).to_string(),
     );
     if is_late {
-        // Keep it for good: outside the window, it could not be told from forgotten requests.
+        // Keep a late request permanently. If it left the window, it would be indistinguishable from a forgotten
+        // request.
         return Ok(());
     }
     tx.put(RECENT_PROPOSERS, key.into_bytes(), signed.member_id.clone());
     forget_oldest(tx, &window)
 }
 
-/// A request that is not in the window. Keys begin with the time in ten digits, so they are ordered by time.
+/// A request that is not yet in the replay window. Keys start with a ten-digit timestamp, so they sort by time.
 struct NewRequest {
     key: String,
-    /// Keys of the member's requests in the window, the oldest first. The window is separate for each member; otherwise
-    /// a member who signs with future times could block all others.
+    /// Keys of the member's requests in the replay window, oldest first. Each member has its own window, because
+    /// otherwise a member that signs with future times could block all other members.
     window: Vec<String>,
 }
 
@@ -85,14 +86,14 @@ impl NewRequest {
         })
     }
 
-    /// Returns the median of the window if this request is older.
+    /// Returns the median timestamp of the replay window, if this request is older than that median.
     fn later_median(&self) -> Option<&str> {
         let median = self.window.get(self.window.len() / 2).map(|key| date(key));
         median.filter(|median| date(&self.key) < *median)
     }
 
-    /// Refuses a request older than the median that may be a forgotten one. Forgotten requests are older than the whole
-    /// window, and their proposals are still stored.
+    /// Rejects a request that is older than the window's median and could be a replay of a forgotten request. Forgotten
+    /// requests are older than the whole window, and their proposals are still stored.
     fn check_forgotten(&self, tx: &mut Tx, signed: &Signed) -> Result {
         let Some(median) = self.later_median() else {
             return Ok(());
@@ -118,7 +119,7 @@ fn too_long_ago(median: &str) -> ApiError {
     ApiError::bad_request("ProposalCreatedTooLongAgo", message)
 }
 
-/// Whether the member has an earlier proposal with the same text whose request is no longer remembered.
+/// Returns whether the member has a previous proposal with the same text whose request is no longer remembered.
 fn has_forgotten_duplicate(tx: &mut Tx, signed: &Signed) -> Result<bool> {
     let id = |value: Bytes| stored::parse::<String>(COSE_RECENT_PROPOSALS, &value);
     let remembered = tx
@@ -138,8 +139,9 @@ fn has_forgotten_duplicate(tx: &mut Tx, signed: &Signed) -> Result<bool> {
     Ok(false)
 }
 
-/// Returns the digest that identifies a request. It covers only `r` of the ECDSA signature: anyone can replace `s` by
-/// another valid value (signature malleability), and the request must still be recognised.
+/// Returns the digest that identifies a request for replay protection. Of the ECDSA signature, the digest covers only
+/// `r`: anyone can replace `s` with another valid value (signature malleability), and the request must still be
+/// recognised.
 pub(super) fn fingerprint(signed: &Signed) -> [u8; 32] {
     let r = signed.signature.get(..signed.signature.len() / 2).unwrap_or_default();
     crypto::sha256_parts(&[signed.member_id.as_bytes(), r, &signed.payload])

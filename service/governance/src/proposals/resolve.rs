@@ -1,4 +1,4 @@
-//! Decisions about proposals: counts the ballots, asks the constitution, and applies an accepted proposal.
+//! Resolves proposals by counting the ballots, calling the constitution and applying accepted proposals.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,8 @@ use crate::{
     service, signed_times, stored,
 };
 
-/// A proposal being decided, and what its scripts need. Changes of `info` are not written yet.
+/// A proposal that is being decided, with the context that its scripts need. Changes to `info` have not been written
+/// yet.
 pub(super) struct UndecidedProposal<'a, 's> {
     pub(super) id: String,
     pub(super) text: String,
@@ -30,7 +31,7 @@ pub(super) struct UndecidedProposal<'a, 's> {
     context: &'a ServiceContext<'a>,
 }
 
-/// Results of the ballots.
+/// The votes and failures that result from running a proposal's ballots.
 #[derive(Clone, Default)]
 pub(super) struct BallotResults {
     pub(super) votes: BTreeMap<String, bool>,
@@ -38,7 +39,7 @@ pub(super) struct BallotResults {
 }
 
 impl BallotResults {
-    /// Returns these votes with an added yes of each of `members`.
+    /// Returns a copy of these results with a yes vote added for each of `members`.
     pub(super) fn with_yes<'a>(&self, members: impl IntoIterator<Item = &'a String>) -> Self {
         let mut votes = self.clone();
         votes
@@ -48,14 +49,17 @@ impl BallotResults {
     }
 }
 
-/// Resolves a proposal again after a request of `member_id`, signed at `created_at`, has changed the voters or the
-/// rules: an acknowledgement that activated the member (D20), or a ballot or proposal that led to an acceptance.
-/// Returns `None` if the proposal is no longer open.
+/// Resolves a proposal again after the voters or the rules have changed. Returns `None` if the proposal is no longer
+/// open.
 ///
-/// The decision is recorded with that request, so that an audit can repeat it (D39).
+/// The change was caused by a request that `member_id` signed at `created_at`: either an acknowledgement that activated
+/// the member (D20), or a ballot or proposal that led to an acceptance. The decision is recorded together with that
+/// request, so that an audit can replay it (D39).
 ///
 /// # Errors
-/// 404 `ProposalNotFound`; 500 if the constitution cannot resolve it; 503 if no script host is free.
+/// - 404 `ProposalNotFound`.
+/// - 500 if the constitution cannot resolve the proposal.
+/// - 503 if no script host is available.
 pub fn resolve_again(
     tx: &mut Tx,
     proposal_id: &str,
@@ -80,9 +84,11 @@ pub fn resolve_again(
     Ok(Some(decided))
 }
 
-/// Returns the recorded request of a member with this signing time, as base64 and with its time. It is an
-/// acknowledgement or the last request that led to a decision; the latter is also kept for removed members. If there is
-/// none, because a newer acknowledgement has replaced it, returns the last acknowledgement.
+/// Returns the recorded request that a member signed at `created_at`, in base64, together with its signing time.
+///
+/// The request is either an acknowledgement or the member's last request that led to a decision, which is retained even
+/// for removed members. If no request matches, because a newer acknowledgement has replaced it, returns the latest
+/// acknowledgement.
 fn recorded_request(tx: &mut Tx, member_id: &str, created_at: i64) -> Result<Option<(String, i64)>> {
     let acknowledged = signed_times::last_acknowledgement(tx, member_id)?;
     let decided: Option<String> = stored::json(tx, tables::COSE_HISTORY, member_id.as_bytes())?;
@@ -101,7 +107,8 @@ fn recorded_request(tx: &mut Tx, member_id: &str, created_at: i64) -> Result<Opt
 }
 
 impl<'a, 's> UndecidedProposal<'a, 's> {
-    /// Reads the text of a proposal. `request` is the one after which it is decided: its member and signing time.
+    /// Loads a proposal in order to decide it. `request` holds the member ID and signing time of the request that
+    /// triggers the decision.
     pub(super) fn read(
         tx: &mut Tx,
         id: &str,
@@ -111,7 +118,7 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
         context: &'a ServiceContext<'a>,
     ) -> Result<Self> {
         let (member_id, created_at) = request;
-        // The seed of `Math.random` for all decisions about a proposal is its id (D39).
+        // Every decision about a proposal seeds `Math.random` with the proposal ID (D39).
         let mut seed = [0; 32];
         hex::decode_to_slice(id, &mut seed).map_err(|why| ApiError::internal(format!("proposal ID {id}: {why}")))?;
         Ok(Self {
@@ -128,9 +135,9 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
         })
     }
 
-    /// Runs the ballots, resolves the proposal with the constitution, and applies it if accepted.
+    /// Runs the ballots, resolves the proposal with the constitution, and applies the proposal if it is accepted.
     ///
-    /// `new_voter` is the member whose ballot is part of this request.
+    /// `new_voter` is the member whose ballot arrived with the current request.
     pub(super) fn decide(mut self, tx: &mut Tx, new_voter: Option<&str>) -> Result<DecidedRequest> {
         let now = self.context.now;
         let votes = self.count(tx, new_voter)?;
@@ -148,7 +155,7 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
             self.info.final_votes = Some(votes.votes);
             self.info.vote_failures = Some(votes.failures);
         }
-        // `apply` reads the record as accepted, with the final votes.
+        // Write the record first, so that `apply` sees the accepted state and the final votes.
         self.info.put(tx, &self.id);
         if self.info.state == ProposalState::Accepted {
             effects = self.apply(tx)?;
@@ -159,11 +166,11 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
         })
     }
 
-    /// Runs the ballots of current members (D18), except those marked as over a limit (D41). A truthy result is a yes, as
-    /// in CCF.
+    /// Runs the ballots of current members (D18), except for ballots marked as having exceeded a limit (D41). As in
+    /// CCF, a truthy result is a yes vote.
     ///
-    /// Half of the budget is reserved for `resolve`. Each ballot gets an equal share of the rest, so that none can use up
-    /// the time of others.
+    /// Half of the time budget is reserved for `resolve`. Each ballot gets an equal share of the rest, so that no
+    /// ballot can use up another ballot's time.
     pub(super) fn count(&mut self, tx: &mut Tx, new_voter: Option<&str>) -> Result<BallotResults> {
         let (mut counted, to_run) = split(tx, &self.info);
         let reserved = self.scripts.budget.remaining() / 2;
@@ -196,7 +203,8 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
         Ok(counted)
     }
 
-    /// Evaluates the votes with `resolve` of the constitution. `now` is the node's clock, for decisions that wait.
+    /// Evaluates the votes with the constitution's `resolve`. `now` is the node's current time, used for decisions with
+    /// a waiting period.
     pub(super) fn resolve(&mut self, tx: &mut Tx, votes: &BallotResults, now: i64) -> Result<ConstitutionAnswer> {
         let list: Vec<Value> = votes
             .votes
@@ -234,8 +242,8 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
         Ok(ConstitutionAnswer { state, wait })
     }
 
-    /// Applies an accepted proposal. If that fails, the proposal becomes Failed; its votes are kept and the writes of
-    /// `apply` dropped (D19).
+    /// Applies an accepted proposal. If `apply` fails, the proposal becomes Failed, its votes are kept and the writes
+    /// from `apply` are discarded (D19).
     fn apply(&mut self, tx: &mut Tx) -> Result<Vec<NodeEffect>> {
         let before = tx.writes().clone();
         let applied = self
@@ -255,14 +263,15 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
         Ok(Vec::new())
     }
 
-    /// Runs `apply` of the constitution.
+    /// Runs the constitution's `apply`.
     pub(super) fn run_apply(&mut self, tx: &mut Tx) -> Result<ScriptOutcome, ScriptFault> {
         let arguments = vec![self.text.as_str().into(), self.id.as_str().into()];
         self.scripts.apply(tx, self.request, arguments, self.context)
     }
 }
 
-/// Returns the ballots to run, the votes of those that need not be, and the failures of those marked as over a limit.
+/// Splits a proposal's ballots into results that are already known (constant votes, and ballots marked as having
+/// exceeded a limit) and ballots that must be run.
 fn split(tx: &mut Tx, info: &ProposalInfo) -> (BallotResults, Vec<(String, String)>) {
     let mut counted = BallotResults::default();
     let mut to_run = Vec::new();
@@ -281,7 +290,7 @@ fn split(tx: &mut Tx, info: &ProposalInfo) -> (BallotResults, Vec<(String, Strin
     (counted, to_run)
 }
 
-/// Builds the 400 for a ballot that does not compile or exports no `vote` (D4).
+/// Builds the 400 response for a ballot that does not compile or does not export `vote` (D4).
 fn unusable_ballot(why: &str) -> ApiError {
     ApiError::bad_request(
         "InvalidInput",
@@ -289,14 +298,14 @@ fn unusable_ballot(why: &str) -> ApiError {
     )
 }
 
-/// The answer of `resolve`.
+/// The result of the constitution's `resolve`.
 pub(super) struct ConstitutionAnswer {
     pub(super) state: ProposalState,
-    /// The wait that the constitution asks for: see [`super::waits`].
+    /// The waiting period that the constitution requests, if any. See [`super::waits`].
     wait: Option<Value>,
 }
 
-/// Maps a failure of `resolve`, which leaves the proposal undecided.
+/// Converts a failure of the constitution's `resolve` to an API error. The proposal remains undecided.
 fn resolve_error(fault: ScriptFault) -> ApiError {
     match fault {
         ScriptFault::Script(failure) | ScriptFault::Limit(failure) => {
@@ -308,7 +317,7 @@ fn resolve_error(fault: ScriptFault) -> ApiError {
     }
 }
 
-/// Adds the writes of `apply` to the transaction and carries out its effects.
+/// Adds the writes from the constitution's `apply` to the transaction and executes the requested effects.
 pub(super) fn carry_out(
     tx: &mut Tx,
     outcome: ScriptOutcome,
@@ -326,7 +335,7 @@ pub(super) fn carry_out(
     Ok(node_effects)
 }
 
-/// Converts an error into an exception of the script.
+/// Converts a governance error into a script exception.
 #[expect(clippy::needless_pass_by_value, reason = "the signature for map_err")]
 fn as_exception(error: GovernanceError) -> ScriptFault {
     ScriptFault::Script(ScriptFailure {
@@ -335,9 +344,9 @@ fn as_exception(error: GovernanceError) -> ScriptFault {
     })
 }
 
-// Checks of records that the service needs to run or to start again, after `apply` has written them.
+// Validates the records that the service needs in order to run or restart, after `apply` has written them.
 
-/// Tables with such records.
+/// Tables that hold records that the service needs in order to run or restart.
 const ESSENTIAL: [&str; 7] = [
     tables::CONSTITUTION,
     tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS,
@@ -348,7 +357,7 @@ const ESSENTIAL: [&str; 7] = [
     tables::SERVICE_INFO,
 ];
 
-/// Tables from which recovery shares are issued.
+/// Tables whose contents determine how recovery shares are issued.
 const SHARE_TABLES: [&str; 4] = [
     tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS,
     tables::MEMBERS_INFO,
@@ -356,7 +365,7 @@ const SHARE_TABLES: [&str; 4] = [
     tables::SERVICE_INFO,
 ];
 
-/// Returns table and key of the essential records that a script wrote or removed.
+/// Returns the table and key of each essential record that a script wrote or removed.
 pub(super) fn written_by(writes: &[TableWrite]) -> Vec<(String, Vec<u8>)> {
     let essential = writes.iter().filter(|write| ESSENTIAL.contains(&write.table.as_str()));
     essential
@@ -364,11 +373,11 @@ pub(super) fn written_by(writes: &[TableWrite]) -> Vec<(String, Vec<u8>)> {
         .collect()
 }
 
-/// Checks these records after the writes were added to the transaction.
+/// Validates the essential records in `written`, after the writes have been added to the transaction.
 ///
 /// # Errors
-/// [`GovernanceError::Stored`], [`GovernanceError::NoTrustedNode`], or [`GovernanceError::Shares`] if the service could
-/// not be recovered.
+/// Returns [`GovernanceError::Stored`] or [`GovernanceError::NoTrustedNode`] for invalid records, or
+/// [`GovernanceError::Shares`] if the service would become unrecoverable.
 pub(super) fn check(tx: &mut Tx, written: &[(String, Vec<u8>)]) -> Result<(), GovernanceError> {
     for (table, key) in written {
         match table.as_str() {

@@ -1,4 +1,4 @@
-//! Creation to resolution of proposals, with closures instead of scripts.
+//! Tests for proposals from creation to resolution, using closures in place of scripts.
 
 mod bounding;
 mod creating;

@@ -1,13 +1,13 @@
-//! Decisions that wait: the constitution accepts a proposal only after a time in which certain members can end the
-//! decision by any signed request.
+//! Decisions with a waiting period. The constitution accepts such a proposal only after a period during which certain
+//! members can cancel the decision by signing any request.
 //!
-//! `resolve` asks for it by returning `{"state": "Open", "wait": {"days", "members"}}`, and is told in later calls how far
-//! the wait is. A wait is recorded with the decision that begins it, and again with the one that follows it, each with the
-//! node's clock: an audit takes it from there.
+//! `resolve` requests a wait by returning `{"state": "Open", "wait": {"days", "members"}}`, and later calls receive the
+//! wait's progress. The wait is recorded with the decision that starts it and again with the decision that follows it.
+//! Both records include the node's clock, which is where an audit takes the time from.
 //!
-//! No date shortens a wait, since those who gain by it set clocks and sign dates: it is over once the service has run for that time
-//! ([`crate::running_time`]). Waits that began under an earlier release end by the earlier of the node's clock and the latest time that
-//! members have signed.
+//! No date can shorten a wait, because the members who would benefit also set the clocks and sign the dates. Instead, a
+//! wait is over once the service has run for that long ([`crate::running_time`]). Waits that started under an older
+//! version of cgs expire based on the earlier of the node's clock and the latest time that members have signed.
 
 use std::collections::BTreeSet;
 
@@ -30,28 +30,28 @@ use crate::{
 
 const DAY: i64 = 86_400;
 
-/// Longest wait in days. A constitution can ask for any.
+/// Maximum waiting period, in days. Longer waits requested by the constitution are clamped to this value.
 const MAX_DAYS: i64 = 3650;
 
-/// A record of [`WAITS`]. Times are in seconds since 1970.
+/// A proposal's waiting period, as stored in [`WAITS`]. Times are in Unix seconds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Wait {
-    /// The member whose request ended the decision.
+    /// The member whose request cancelled the decision, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ended_by: Option<String>,
-    /// The members who can end it.
+    /// The members that can cancel the decision.
     pub members: Vec<String>,
-    /// The node's clock when the proposal was accepted.
+    /// The node's time when the proposal was accepted after the wait.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub over: Option<i64>,
-    /// Begin.
+    /// Start of the waiting period.
     pub since: i64,
-    /// End.
+    /// End of the waiting period.
     pub until: i64,
 }
 
-/// The wait that the constitution asks for.
+/// The waiting period that the constitution's `resolve` requests.
 #[derive(Deserialize)]
 struct Asked {
     days: i64,
@@ -59,7 +59,7 @@ struct Asked {
 }
 
 impl Wait {
-    /// Reads the wait of a proposal.
+    /// Reads a proposal's waiting period, if it has one.
     ///
     /// # Errors
     /// [`GovernanceError::Stored`]
@@ -71,7 +71,7 @@ impl Wait {
         tx.put(WAITS, proposal_id.to_owned(), json!(self).to_string());
     }
 
-    /// Returns how long the decision waits, in seconds.
+    /// Returns the length of the waiting period, in seconds.
     pub(crate) fn seconds(&self) -> i64 {
         self.until.saturating_sub(self.since)
     }
@@ -80,7 +80,8 @@ impl Wait {
         self.ended_by.is_none() && self.over.is_none()
     }
 
-    /// Returns whether the time has passed. `now` is the node's clock, by which waits of earlier releases end.
+    /// Returns whether the waiting period has elapsed. `now` is the node's clock, which only matters for waits started
+    /// by older versions of cgs.
     fn is_due(&self, tx: &mut Tx, proposal_id: &str, now: i64) -> Result<bool> {
         if !self.is_running() {
             return Ok(false);
@@ -92,7 +93,8 @@ impl Wait {
     }
 }
 
-/// Returns how far the wait of a proposal is, in the words of the constitution.
+/// Returns the progress of a proposal's waiting period as passed to the constitution: `before`, `running`, `ended` or
+/// `over`.
 pub(super) fn progress(tx: &mut Tx, proposal_id: &str, now: i64) -> Result<&'static str> {
     let Some(wait) = Wait::read(tx, proposal_id)? else {
         return Ok("before");
@@ -107,11 +109,11 @@ pub(super) fn progress(tx: &mut Tx, proposal_id: &str, now: i64) -> Result<&'sta
     })
 }
 
-/// Records what a decision, signed at `created_at`, means for the wait of its proposal. `asked` is that of the
-/// constitution, if it asks for one.
+/// Updates a proposal's waiting period after a decision whose request was signed at `created_at`. `asked` is the wait
+/// that the constitution requested, if any.
 ///
 /// # Errors
-/// The reason why the constitution cannot ask for this.
+/// Fails if the constitution requested an invalid wait.
 pub(super) fn follow(
     tx: &mut Tx,
     proposal_id: &str,
@@ -151,8 +153,9 @@ pub(super) fn follow(
     Ok(())
 }
 
-/// Notes a request that the ledger records: ends the decisions that its signer can end, and raises the latest time to that of the
-/// request, once something is judged by it. Call it after everything else that the request changes.
+/// Processes a signed request that the ledger records. Cancels the waiting decisions that the signer can cancel and, if
+/// anything depends on the latest signed time, raises that time to the request's signing time. Call this after all of
+/// the request's other changes.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`]
@@ -167,7 +170,7 @@ pub(crate) fn note_request(tx: &mut Tx, signed: &Signed) -> Result {
     signed_times::raise(tx, signed.created_at)
 }
 
-/// Ends the decisions that a member can end.
+/// Cancels every waiting decision that the request's signer is entitled to cancel.
 fn end(tx: &mut Tx, signed: &Signed) -> Result {
     for (id, wait) in running(tx)? {
         if wait.members.contains(&signed.member_id) {
@@ -181,14 +184,15 @@ fn end(tx: &mut Tx, signed: &Signed) -> Result {
     Ok(())
 }
 
-/// Returns whether a repeated ballot ends the decision on its proposal: the ledger does not record others. Everybody who reads the
-/// ledger can send an earlier ballot again, so it must be signed after the wait has begun.
+/// Returns whether a duplicate ballot cancels the waiting decision on its proposal. The ledger does not record other
+/// duplicates. Anyone who can read the ledger can replay an old ballot, so the ballot must have been signed after the
+/// wait started.
 pub(super) fn is_ended_by_repeat(tx: &mut Tx, signed: &Signed, proposal_id: &str) -> Result<bool> {
     let wait = Wait::read(tx, proposal_id)?.filter(Wait::is_running);
     Ok(wait.is_some_and(|wait| wait.members.contains(&signed.member_id) && signed.created_at > wait.since))
 }
 
-/// Returns the open proposals whose decision waits, with their waits.
+/// Returns the open proposals that are in a waiting period, each with its wait.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`]
@@ -203,7 +207,7 @@ pub fn running(tx: &mut Tx) -> Result<Vec<(String, Wait)>> {
     Ok(found)
 }
 
-/// Returns the members whom running decisions remove without their own vote.
+/// Returns the members that waiting decisions will remove without those members' own votes.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`]
@@ -222,7 +226,8 @@ pub(crate) fn leaving(tx: &mut Tx) -> Result<BTreeSet<String>> {
     Ok(leaving)
 }
 
-/// Returns the proposals whose time has passed, by the node's clock `now`: they can be accepted.
+/// Returns the proposals whose waiting period has elapsed and that can therefore be accepted. `now` is the node's
+/// clock.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`]

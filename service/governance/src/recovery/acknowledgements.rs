@@ -12,15 +12,16 @@ use serde_json::json;
 use super::rollback;
 use crate::{Result, service, stored::sorted_text};
 
-/// Notes that a member takes part in the recovered service. That confirms the recovery, unless the member has accepted a rollback.
+/// Records that a member is participating in the recovered service. This confirms the recovery for that member, unless
+/// it has accepted a rollback.
 pub(super) fn end_absence(tx: &mut Tx, member_id: &str) {
     if tx.has(UNCONFIRMED, member_id.as_bytes()) && !rollback::stays_unconfirmed(tx, member_id) {
         tx.remove(UNCONFIRMED, member_id.to_owned());
     }
 }
 
-/// Notes a ballot. The id of a proposal depends on all transactions before it, so a ballot on one that was made after the recovery shows
-/// that the member takes part.
+/// Counts a ballot as participation if its proposal was created after the recovery. A proposal ID depends on all
+/// preceding transactions, so such a ballot shows that the member is using the recovered service.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`]
@@ -36,10 +37,12 @@ pub(crate) fn note_ballot(tx: &mut Tx, member_id: &str, proposal_id: &str) -> Re
     Ok(())
 }
 
-/// Notes that a member acknowledges a state of a recovered service, and records it once contracts have terms or releases of software are
-/// believed. Call it before the acknowledgement is written.
+/// Counts a member's acknowledgement as confirmation of a recovered service. The confirmation is recorded if any
+/// contract has terms or any transparency ledger is trusted for software versions. Call this before writing the
+/// acknowledgement.
 ///
-/// A digest that the member requested before the recovery does not count, as it says nothing about where the ledger was cut.
+/// A state digest that the member requested before the recovery does not count, because it does not show where the
+/// ledger was truncated.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`]

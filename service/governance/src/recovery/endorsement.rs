@@ -1,4 +1,4 @@
-//! The endorsement of the earlier service identity by the new one (CCF, `previous_service_identity_endorsement`).
+//! The new service identity's endorsement of the previous identity (`previous_service_identity_endorsement` in CCF).
 
 use base64::prelude::*;
 use crypto::{Digest, PublicKey, cose};
@@ -11,10 +11,10 @@ use crate::{GovernanceError, Result, stored};
 
 const TABLE: &str = tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT;
 
-/// Number of views between the last one of a service and the first one after its recovery.
+/// Difference between a service's last view and the first view after its recovery.
 const VIEWS: u64 = 2;
 
-/// A record of the table.
+/// A record in `previous_service_identity_endorsement`.
 #[derive(Serialize, Deserialize)]
 struct Endorsement {
     endorsement: String,
@@ -26,8 +26,8 @@ struct Endorsement {
     previous_version: Option<u64>,
 }
 
-/// Endorses the last identity that made an endorsement, for its transactions up to the recovery at `created`. If there is
-/// none, the service endorses itself, as when it is opened for the first time.
+/// Endorses the most recent service identity that made an endorsement, covering its transactions up to the recovery at
+/// `created`. If there is no such identity, the service endorses itself, as it does when it first opens.
 pub(super) fn of_earlier_identity(tx: &mut Tx, created: TxId, input: &CompleteInput<'_>) -> Result<Vec<u8>> {
     let own = input.service_key.public();
     let record = match stored::single::<Endorsement>(tx, TABLE)? {
@@ -62,7 +62,7 @@ pub(super) fn of_earlier_identity(tx: &mut Tx, created: TxId, input: &CompleteIn
     serde_json::to_vec(&record).map_err(failed)
 }
 
-/// Returns the first transaction of the identity that made an endorsement.
+/// Returns the ID of the first transaction of the service identity that signed the endorsement `last`.
 fn begin_of(last: &Endorsement) -> Result<TxId> {
     let id = |text: &str| {
         text.parse::<TxId>()

@@ -1,8 +1,9 @@
-//! Rehearsals of a recovery: a member proves to the living service that it can open its recovery share, which never leaves the
-//! machine of the member.
+//! Recovery drills, in which a member proves to the running service that it can decrypt its recovery share. The share
+//! never leaves the member's machine.
 //!
-//! The proof is a digest of the share, and the service has recorded what it must be when it issued the share
-//! ([`SHARE_PROOFS`](super::SHARE_PROOFS)). A proof counts once, since new shares are issued in the same transaction.
+//! The proof is a digest of the share, which the service checks against a value that it recorded when it issued the
+//! share ([`SHARE_PROOFS`](super::SHARE_PROOFS)). Each proof is valid only once, because new shares are issued in the
+//! same transaction.
 
 pub use protocol::{Rehearsal, tables::RECOVERY_REHEARSALS as REHEARSALS};
 
@@ -36,11 +37,14 @@ pub struct Rehearsed {
     state: &'static str,
 }
 
-/// `POST /gov/recovery/members/{memberId}:rehearse`: records that a member has opened its recovery share, and issues new shares.
+/// Handles `POST /gov/recovery/members/{memberId}:rehearse`, which records that a member has decrypted its recovery
+/// share and then issues new shares.
 ///
 /// # Errors
-/// 400 `InvalidAuthenticationInfo` if the path names another member than the signer, `InvalidInput`; 403 `ServiceNotOpen`,
-/// `NoRecoveryShare`; 409 `SharesRenewed` if the proof is not that of the present share.
+/// - 400 `InvalidAuthenticationInfo` if the member in the path is not the signer.
+/// - 400 `InvalidInput`.
+/// - 403 `ServiceNotOpen` or `NoRecoveryShare`.
+/// - 409 `SharesRenewed` if the proof does not match the member's current share.
 pub fn rehearse(
     tx: &mut Tx,
     signed: &Signed,
@@ -88,10 +92,11 @@ fn parse(payload: &[u8]) -> Result<Digest, ApiError> {
     Ok(digest)
 }
 
-/// Returns whether a request cannot have an effect any more: each proof counts once, and readers of the ledger can repeat it.
+/// Returns whether a recovery drill request can no longer have any effect. Each proof is valid only once, and anyone
+/// who can read the ledger can replay it.
 ///
 /// # Errors
-/// A record is damaged.
+/// Fails if a record is corrupt.
 pub fn is_known_rehearsal(tx: &mut Tx, signed: &Signed) -> Result<bool, ApiError> {
     let Ok(proof) = parse(&signed.payload) else {
         return Ok(true);
@@ -102,23 +107,23 @@ pub fn is_known_rehearsal(tx: &mut Tx, signed: &Signed) -> Result<bool, ApiError
     Ok(expected.get(&signed.member_id) != Some(&hex::encode(expected_proof(&proof))))
 }
 
-/// Returns the last rehearsal of a member if it was with the present key of the member.
+/// Returns a member's last recovery drill, provided that the drill used the member's current encryption key.
 ///
 /// # Errors
-/// The record is damaged.
+/// Fails if the record is corrupt.
 pub fn valid_rehearsal(tx: &mut Tx, member_id: &str) -> Result<Option<Rehearsal>> {
     let key = recovery_key(tx, member_id).unwrap_or_default();
     let last: Option<Rehearsal> = stored::json(tx, REHEARSALS, member_id.as_bytes())?;
     Ok(last.filter(|rehearsal| rehearsal.proves(&key)))
 }
 
-/// Returns SHA-256 of the key that a member's share is encrypted to, in hexadecimal digits.
+/// Returns the hex-encoded SHA-256 of the key that a member's share is encrypted to.
 fn recovery_key(tx: &mut Tx, member_id: &str) -> Option<String> {
     let key = tx.get(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, member_id.as_bytes())?;
     Some(hex::encode(sha256(&key)))
 }
 
-/// Returns when each active member has last rehearsed with its present key, in seconds since 1970.
+/// Returns the time of each active member's last recovery drill with its current key, in Unix seconds.
 pub(super) fn all(tx: &mut Tx) -> Result<BTreeMap<String, i64>> {
     let mut all = BTreeMap::new();
     for (id, _) in tx.entries(REHEARSALS) {

@@ -1,8 +1,8 @@
-//! Members that have accepted a rollback (D57).
+//! Tracks members that have accepted a rollback (D57).
 //!
-//! Such a member knows that its last requests may be lost, for example a withdrawal of consent. It must be able to help open the
-//! service, or to confirm a restart, without its data being released. Its votes, its recovery share and its ordinary acknowledgements
-//! therefore confirm nothing until it signs [`AckStatement::ConsentsConfirmed`].
+//! Such a member knows that its latest requests, such as a withdrawal of consent, may have been lost. It must be able
+//! to help open the service or confirm a restart without its data being released. Its votes, recovery share and
+//! ordinary acknowledgements therefore do not count as confirmation until it signs [`AckStatement::ConsentsConfirmed`].
 
 use handler::ApiError;
 use kv::Tx;
@@ -19,11 +19,12 @@ use crate::{
     stored::sorted_text,
 };
 
-/// Records what a member's acknowledgement states about a rollback.
+/// Records the rollback statement in a member's acknowledgement.
 ///
 /// # Errors
-/// 403 `AuthorizationFailed` if a member without a vote accepts a rollback; 400 `InvalidInput` for a confirmation before the service is
-/// open, since the member cannot read its secrets and consents until then.
+/// Returns 403 `AuthorizationFailed` if a non-voting member accepts a rollback. Returns 400 `InvalidInput` if a member
+/// confirms its consents before the service is open, because the member cannot read its secrets and consents until
+/// then.
 pub(crate) fn record_statement(tx: &mut Tx, member_id: &str, statement: AckStatement) -> Result<(), ApiError> {
     let is_recorded = statement != AckStatement::State && tx.has(ACCEPTED_ROLLBACKS, member_id.as_bytes());
     match statement {
@@ -52,8 +53,8 @@ pub(crate) fn record_statement(tx: &mut Tx, member_id: &str, statement: AckState
     Ok(())
 }
 
-/// Marks the members that have accepted a rollback as unconfirmed when the vote to open a recovered service passes. The constitution
-/// has just counted their votes as confirmations.
+/// Marks the members that have accepted a rollback as unconfirmed again. This runs when the vote to open a recovered
+/// service passes, because the constitution has just counted their votes as confirmations.
 pub(super) fn keep_unconfirmed(tx: &mut Tx, recovery: u64) {
     for (member_id, _) in tx.entries(ACCEPTED_ROLLBACKS) {
         if tx.has(tables::MEMBERS_INFO, &member_id) {
@@ -66,8 +67,8 @@ pub(super) fn keep_unconfirmed(tx: &mut Tx, recovery: u64) {
     }
 }
 
-/// Returns whether a member stays unconfirmed although it takes part. Before the vote to open the service has passed, the member's
-/// ballot must count; [`keep_unconfirmed`] then marks the member again.
+/// Returns whether a member must remain unconfirmed even though it is participating. Until the vote to open the service
+/// passes, the member's ballot must count, so this returns `false`. [`keep_unconfirmed`] then marks the member again.
 pub(super) fn stays_unconfirmed(tx: &mut Tx, member_id: &str) -> bool {
     tx.has(ACCEPTED_ROLLBACKS, member_id.as_bytes())
         && !service::status(tx).is_ok_and(|status| status == ServiceStatus::Recovering)

@@ -24,25 +24,27 @@ use crate::{
     stored::{self, answer},
 };
 
-/// Result of a submitted recovery share.
+/// The result of submitting a recovery share.
 #[derive(Debug)]
 pub struct Submitted {
-    /// The response. Its transaction must be committed also if the status is 500: it removes the submitted shares, since
-    /// at least one of them is wrong.
+    /// The HTTP response. The transaction must be committed even if the status is 500: in that case at least one share
+    /// was wrong, and the transaction removes all submitted shares.
     pub output: Output,
-    /// The latest ledger secret of the earlier service, once there are enough shares. Use it after the commit.
+    /// The previous service's latest ledger secret, once enough shares have been submitted. Use it only after the
+    /// commit.
     pub ledger_secret: Option<AesKey>,
 }
 
-/// `POST /gov/recovery/members/{memberId}:recover`: submits a recovery share. A share that is not the one issued to the
-/// member is refused. Shares that an earlier version issued have no digests; a wrong one of them is found when there are
-/// enough, and then all must be submitted again, as in CCF.
+/// Handles `POST /gov/recovery/members/{memberId}:recover`, which submits a recovery share. A share other than the one
+/// issued to the member is rejected. Shares issued by older versions of cgs have no digests, so a wrong share is only
+/// detected at the threshold, and all shares must then be submitted again, as in CCF.
 ///
-/// The request contains the share, so it is not recorded.
+/// The signed request is not recorded, because it contains the share.
 ///
 /// # Errors
-/// 403 `ServiceNotWaitingForRecoveryShares`, `NodeAlreadyRecovering`; 400 `InvalidAuthenticationInfo` if the path names
-/// another member than the signer, `InvalidInput`, `InvalidRecoveryShare`.
+/// - 403 `ServiceNotWaitingForRecoveryShares` or `NodeAlreadyRecovering`.
+/// - 400 `InvalidAuthenticationInfo` if the member in the path is not the signer.
+/// - 400 `InvalidInput` or `InvalidRecoveryShare`.
 pub fn submit_share(
     tx: &mut Tx,
     signed: &Signed,
@@ -75,7 +77,7 @@ pub fn submit_share(
                     ledger_secret: Some(secret),
                 }
             }
-            // This share alone determines the secret, so it is the wrong one.
+            // The secret was derived from this share alone, so this share must be the wrong one.
             Err(_) if submitted.len() == 1 || share.is_full() => return Err(not_current(member_id)),
             Err(_) => start_over(tx),
         });
@@ -89,7 +91,8 @@ pub fn submit_share(
     })
 }
 
-/// Whether the shares determine the secret: there are as many as the threshold, or one is an owner's.
+/// Returns whether the submitted shares are enough to recover the secret, because they reach the threshold or include
+/// an owner's share.
 fn is_enough(submitted: &BTreeMap<String, Share>, needed: u64) -> bool {
     submitted.len() as u64 >= needed.max(1) || submitted.values().any(Share::is_full)
 }
@@ -109,7 +112,7 @@ fn not_a_share(why: &LedgerError) -> String {
     format!("Invalid recovery share: {why}. Submit the decrypted share, encoded as base64.")
 }
 
-/// Checks that a share is the one that the service issued to this member last.
+/// Checks that `share` is the share most recently issued to this member.
 fn check_issued(tx: &mut Tx, member_id: &str, share: &Share) -> Result<(), ApiError> {
     if !issued(tx)?.encrypted_shares.contains_key(member_id) {
         let message = format!(
@@ -134,12 +137,11 @@ fn not_current(member_id: &str) -> ApiError {
     ApiError::bad_request("InvalidRecoveryShare", message)
 }
 
-/// Reads the record of the issued shares.
 pub(super) fn issued(tx: &mut Tx) -> Result<RecoveryShares> {
     stored::required(tx, tables::RECOVERY_SHARES)
 }
 
-/// Returns the ledger secret that the shares unwrap.
+/// Combines the submitted shares and uses them to unwrap the ledger secret.
 fn unwrap<'a>(tx: &mut Tx, submitted: impl Iterator<Item = &'a Share>) -> Result<AesKey> {
     let shares: Vec<Share> = submitted.cloned().collect();
     let wrapped = BASE64_STANDARD
@@ -150,7 +152,7 @@ fn unwrap<'a>(tx: &mut Tx, submitted: impl Iterator<Item = &'a Share>) -> Result
     Ok(combine(&shares)?.unwrap(&wrapped)?)
 }
 
-/// Removes all shares, so that the members can submit them again (CCF).
+/// Discards all submitted shares so that the members can submit them again, as in CCF.
 fn start_over(tx: &mut Tx) -> Submitted {
     clear(tx);
     let error = ApiError::internal(
@@ -193,14 +195,15 @@ fn response(share: &Share, submitted: usize, needed: u64) -> Output {
     .untyped()
 }
 
-// The submitted recovery shares, encrypted with the ledger secret of the recovery (CCF, `encrypted_submitted_shares`).
+// Storage for submitted recovery shares, which are encrypted with the recovery's ledger secret
+// (`encrypted_submitted_shares` in CCF).
 
 const TABLE: &str = tables::ENCRYPTED_SUBMITTED_SHARES;
 
-/// Label from which the IV for a submitted share is derived.
+/// Label used to derive the IV for encrypting a submitted share.
 const IV_LABEL: &[u8] = b"submitted recovery share";
 
-/// Reads the submitted shares by member id.
+/// Decrypts the submitted shares and returns them by member ID.
 pub(super) fn read(tx: &mut Tx, secret: &AesKey) -> Result<BTreeMap<String, Share>> {
     let invalid = |id: &str, why: String| GovernanceError::stored(TABLE, format!("member m[{id}]: {why}"));
     let mut shares = BTreeMap::new();
@@ -219,9 +222,9 @@ pub(super) fn read(tx: &mut Tx, secret: &AesKey) -> Result<BTreeMap<String, Shar
     Ok(shares)
 }
 
-/// Records a submitted share.
+/// Encrypts and stores a submitted share.
 pub(super) fn put(tx: &mut Tx, member_id: &str, share: &Share, context: &ServiceContext<'_>) -> Result {
-    // Each attempt at a decision has its own seed, so the secret is never used twice with the same IV.
+    // Each execution attempt has a fresh seed, so the ledger secret is never used twice with the same IV.
     let iv = hmac_sha256(context.share_seed, IV_LABEL)
         .first_chunk()
         .copied()
@@ -236,7 +239,7 @@ pub(super) fn put(tx: &mut Tx, member_id: &str, share: &Share, context: &Service
     Ok(())
 }
 
-/// Returns the members who have submitted a share.
+/// Returns the IDs of the members that have submitted a share.
 pub(super) fn members(tx: &mut Tx) -> Vec<String> {
     tx.entries(TABLE).iter().map(|(id, _)| stored::lossy(id)).collect()
 }
@@ -248,26 +251,28 @@ pub(super) fn clear(tx: &mut Tx) {
     }
 }
 
-// The signed requests by which members open a recovered service, kept for clients that knew the earlier identity.
+// The signed requests with which members open a recovered service. They are stored for clients that trust the previous
+// service identity.
 
-/// Maximum size of a kept request. Such a proposal contains two certificates, and a ballot hardly more than a yes.
+/// Maximum size of a stored request, in bytes. A proposal to open the service contains two certificates, and a ballot
+/// contains little more than a yes vote.
 const MAX_BYTES: usize = 64 << 10;
 
-/// A kept request.
+/// A stored proposal or ballot for opening a recovered service.
 #[derive(Serialize, Deserialize)]
 struct Kept {
-    /// The number of the recovery.
+    /// Sequence number of the recovery that the request belongs to.
     recovery: u64,
-    /// The COSE_Sign1 message, base64.
+    /// The base64-encoded COSE_Sign1 message.
     request: String,
-    /// For proposals: the Merkle root from which the proposal's id was made, hex.
+    /// For a proposal, the hex-encoded Merkle root from which the proposal ID was derived.
     #[serde(skip_serializing_if = "Option::is_none")]
     root: Option<String>,
 }
 
-/// Keeps a request about the opening of a recovered service. `text` is the proposal that it makes or votes on, and `root`
-/// the Merkle root from which the id of a new proposal was made: with it a client can verify that a ballot, which names
-/// only the id, is about this proposal.
+/// Stores a signed request if it proposes, or votes on, opening the recovered service. `text` is the proposal. For a
+/// new proposal, `root` is the Merkle root from which its ID was derived. A ballot contains only the proposal ID, so
+/// clients need the root to verify which proposal the ballot is for.
 pub(crate) fn keep(tx: &mut Tx, signed: &Signed, proposal_id: &str, text: &str, root: Option<&[u8; 32]>) -> Result {
     let info = service::record(tx)?;
     if info.status != ServiceStatus::Recovering || signed.raw.len() > MAX_BYTES {
@@ -287,7 +292,7 @@ pub(crate) fn keep(tx: &mut Tx, signed: &Signed, proposal_id: &str, text: &str, 
     Ok(())
 }
 
-/// Whether a proposal opens the service with these two identities.
+/// Returns whether the proposal in `text` opens the service with these previous and next identities.
 fn names(text: &str, previous: &str, next: &str) -> bool {
     let proposal: Value = serde_json::from_str(text).unwrap_or_default();
     actions_in(&proposal).any(|action| {
@@ -298,7 +303,7 @@ fn names(text: &str, previous: &str, next: &str) -> bool {
     })
 }
 
-/// Compares the DER, so that white space in the PEM does not matter.
+/// Compares two PEM certificates by their DER encoding, so that whitespace differences do not matter.
 pub(crate) fn is_same(left: &str, right: &str) -> bool {
     match (Certificate::from_pem(left), Certificate::from_pem(right)) {
         (Ok(left), Ok(right)) => left.der() == right.der(),
@@ -306,7 +311,7 @@ pub(crate) fn is_same(left: &str, right: &str) -> bool {
     }
 }
 
-/// Returns the requests of a recovery whose proposals are open or accepted, for the API.
+/// Returns the API representation of a recovery's stored requests whose proposals are open or accepted.
 pub(super) fn of_recovery(tx: &mut Tx, recovery: u64) -> Result<Vec<Value>> {
     let mut shown = Vec::new();
     for (key, kept) in tx.entries(REQUESTS) {
@@ -330,7 +335,8 @@ pub(super) fn of_recovery(tx: &mut Tx, recovery: u64) -> Result<Vec<Value>> {
     Ok(shown)
 }
 
-/// Members may make any number of proposals, but have few open ones.
+/// Returns whether a proposal is open or accepted. This filter bounds the list of requests, because members can create
+/// any number of proposals but can have only a few open at a time.
 fn is_undecided_or_accepted(tx: &mut Tx, proposal: &str) -> Result<bool> {
     let info = ProposalInfo::read(tx, proposal)?;
     Ok(info.is_some_and(|info| matches!(info.state, ProposalState::Open | ProposalState::Accepted)))

@@ -1,4 +1,4 @@
-//! A service with three members, two of whose recovery shares are needed, is recovered.
+//! Recovery tests for a service with three members and a recovery threshold of two.
 
 mod ccf;
 mod life;
@@ -29,7 +29,7 @@ use crate::{
     },
 };
 
-/// A service identity: key and certificate.
+/// A service key and its PEM certificate.
 struct Identity(SigningKey, String);
 
 fn identity(subject: &str) -> Identity {
@@ -42,7 +42,7 @@ fn identity(subject: &str) -> Identity {
     Identity(key, certificate)
 }
 
-/// Returns the identity of the first recovery.
+/// Returns the service identity used for the first recovery.
 fn new_identity() -> &'static Identity {
     static IDENTITY: OnceLock<Identity> = OnceLock::new();
     IDENTITY.get_or_init(|| identity("CN=Recovered"))
@@ -136,7 +136,7 @@ fn transition(tx: &mut Tx, previous: Option<&str>, next: &str) -> Result<(), Gov
     effects::apply(tx, effect, &testing::context()).map(|effects| assert_eq!(effects, []))
 }
 
-/// Begins a recovery and has the members open it.
+/// Begins a recovery and applies the members' vote to open it, leaving the service waiting for shares.
 fn waiting() -> (Consortium, TxId) {
     let mut consortium = open();
     let created = recover(&mut consortium, new_identity());
@@ -146,7 +146,7 @@ fn waiting() -> (Consortium, TxId) {
     (consortium, created)
 }
 
-/// Returns the decrypted share of a member.
+/// Returns a member's decrypted recovery share.
 fn share_of(tx: &mut Tx, id: &str) -> Zeroizing<Vec<u8>> {
     let shares = RecoveryShares::from_json(&tx.get(tables::RECOVERY_SHARES, &UNIT_KEY).unwrap()).unwrap();
     rsa_oaep_decrypt(
@@ -156,7 +156,7 @@ fn share_of(tx: &mut Tx, id: &str) -> Zeroizing<Vec<u8>> {
     .unwrap()
 }
 
-/// Submits a share as a member, and returns the transaction too.
+/// Submits a recovery share as `member`, and returns the uncommitted transaction with the result.
 fn submit(consortium: &Consortium, created: TxId, member: &str, share: &[u8]) -> (Tx, Result<Submitted, ApiError>) {
     let payload = json!({ "share": BASE64_STANDARD.encode(share) }).to_string();
     let signed = Signed {

@@ -12,7 +12,7 @@ use crate::{
     testing::{Consortium, context, encryption_keys, ledger_secret, next_secret, service_certificate},
 };
 
-/// Returns an open service with two active members; the first holds a share.
+/// Returns an open service with two active members, of which only the first holds a recovery share.
 fn open() -> Consortium {
     let mut consortium = Consortium::active(2);
     let mut tx = consortium.tx();
@@ -112,7 +112,7 @@ fn shares_refreshed_after_a_rekey_refer_to_its_record() {
     assert_eq!(recovered(&mut tx), *next_secret());
 }
 
-/// Combines a rekey with other effects of the same proposal, in any order.
+/// A proposal can combine a rekey with other effects in any order.
 #[test]
 fn repeated_rekeys_in_one_transaction_count_once() {
     let consortium = open();
@@ -158,7 +158,7 @@ fn a_rekey_requires_an_open_service() {
     );
 }
 
-/// Shares issued concurrently with a rekey would be for the wrong secret.
+/// Shares issued concurrently with a rekey would protect the wrong secret.
 #[test]
 fn a_rekey_conflicts_with_concurrent_shares() {
     let rekey: fn(&mut Tx) = |tx| drop(do_rekey(tx, &context()));
@@ -173,7 +173,7 @@ fn a_rekey_conflicts_with_concurrent_shares() {
         consortium.commit(first);
         assert!(second.into_parts().0.check(&consortium.state).is_err());
     }
-    // Vice versa, the rekey would miss a new share holder.
+    // The reverse order must conflict too, because the rekey would miss a newly activated share holder.
     let mut consortium = open();
     let mut first = consortium.tx();
     let mut second = consortium.tx();
@@ -188,7 +188,8 @@ fn a_rekey_conflicts_with_concurrent_shares() {
     assert!(second.into_parts().0.check(&consortium.state).is_err());
 }
 
-/// A conflict repeats the rekey with the same key, which must not encrypt different contents with one IV.
+/// After a conflict, the rekey is retried with the same key, which must never encrypt different contents under the same
+/// IV.
 #[test]
 fn each_attempt_uses_a_new_iv() {
     let consortium = open();

@@ -8,7 +8,7 @@ use crate::{
     testing::{Consortium, body},
 };
 
-/// Writes the record of a restart, and has the members confirm it.
+/// Records a restart and starts waiting for the members to confirm it. Returns the number of members that must confirm.
 fn restart(consortium: &mut Consortium, counter: u64) -> usize {
     let mut tx = consortium.tx();
     let record = json!({
@@ -21,7 +21,7 @@ fn restart(consortium: &mut Consortium, counter: u64) -> usize {
     awaited
 }
 
-/// Returns a request of a member with the statement about the last restart.
+/// Returns a member's signed confirmation of the last restart.
 fn request(consortium: &Consortium, index: usize) -> Signed {
     let counter = confirmation(&mut consortium.tx()).unwrap().unwrap().counter;
     let payload = statement(&mut consortium.tx(), counter).unwrap().to_string();
@@ -111,7 +111,7 @@ fn a_statement_names_the_restart_and_its_transaction() {
     );
 }
 
-/// Every reader of the ledger can repeat a confirmation.
+/// Anyone who can read the ledger can replay a confirmation.
 #[test]
 fn a_repeated_confirmation_writes_nothing() {
     let mut consortium = Consortium::active(2);
@@ -133,14 +133,14 @@ fn a_confirmation_of_an_earlier_restart_proves_nothing() {
     restart(&mut consortium, 1);
     let earlier = request(&consortium, 0);
     sign(&mut consortium, 0);
-    // The next restart waits for everybody again.
+    // A new restart needs a new confirmation from every member.
     assert_eq!(restart(&mut consortium, 2), 1);
     assert!(is_known(&mut consortium.tx(), &earlier).unwrap());
     assert_eq!(
         refusal(&consortium, &earlier, &earlier.member_id),
         (400, "ResumeMismatch")
     );
-    // A disk that was rewound has the same counter, but another nonce.
+    // A restart from a rolled-back disk has the same counter but a different nonce.
     let mut changed = request(&consortium, 0);
     let mut statement: Value = serde_json::from_slice(&changed.payload).unwrap();
     statement["nonce"] = json!("00");
@@ -194,7 +194,7 @@ fn a_vote_removes_a_member_who_cannot_confirm() {
     assert!(check(&mut consortium.tx()).is_err());
     set_info(&mut consortium, 1, None);
     assert_eq!(check(&mut consortium.tx()), Ok(()));
-    // Added again, the member acknowledges the state of the service instead.
+    // A member that is added again acknowledges the service state instead of confirming the restart.
     set_info(&mut consortium, 1, Some(json!({ "status": "Accepted" })));
     assert_eq!(check(&mut consortium.tx()), Ok(()));
     let mut tx = consortium.tx();
@@ -213,7 +213,7 @@ fn d43_a_restart_does_not_wait_for_a_member_whom_all_others_remove() {
     sign(&mut consortium, 0);
     let mut tx = consortium.tx();
     let wait = json!({ "members": [lost], "since": 1, "until": 2 }).to_string();
-    // Only the removal of the member itself counts.
+    // Only a waiting `remove_member` proposal for this member exempts it. Other waiting proposals do not.
     for (proposal, action) in [("of another", "set_member_data"), ("removal", "remove_member")] {
         let info = json!({ "ballots": {}, "proposer_id": me, "state": "Open" });
         let text = json!({ "actions": [{ "name": action, "args": { "member_id": lost } }] });
@@ -234,11 +234,11 @@ fn d43_a_restart_does_not_wait_for_a_member_whom_all_others_remove() {
         (&vec![lost.clone()], &vec![lost.clone()])
     );
 
-    // Any other request of the member ends its removal, and the service waits for it again.
+    // Any other request from the member cancels its removal, so the service waits for the member again.
     let mut tx = consortium.tx();
     note_request(&mut tx, &consortium.signed(2, MessageType::Ballot, None, "")).unwrap();
     assert_eq!(awaited(&mut tx).unwrap(), std::slice::from_ref(&lost));
-    // Its confirmation ends the removal as well, and nothing is missing.
+    // The member's confirmation also cancels its removal, and completes the restart.
     sign(&mut consortium, 2);
     assert!(!proposals::leaving(&mut consortium.tx()).unwrap().contains(&lost));
     assert_eq!(check(&mut consortium.tx()), Ok(()));

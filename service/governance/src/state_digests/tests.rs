@@ -45,7 +45,7 @@ fn a_member_becomes_active_by_confirming_the_digest() {
     assert!(!again.activated);
 }
 
-/// Every reader of the ledger can repeat an acknowledgement.
+/// Anyone who can read the ledger can replay an acknowledgement.
 #[test]
 fn a_repeated_acknowledgement_writes_nothing() {
     let mut consortium = Consortium::accepted(1);
@@ -67,7 +67,7 @@ fn a_repeated_acknowledgement_writes_nothing() {
         (again.output.status, again.activated, tx.is_read_only()),
         (204, false, true)
     );
-    // After the member was set again, the same digest must be acknowledged again.
+    // Setting the member again resets it to Accepted, so acknowledging the same digest must take effect again.
     let mut tx = consortium.tx();
     tx.put(tables::MEMBERS_INFO, id.clone(), r#"{"status":"Accepted"}"#);
     assert!(

@@ -1,8 +1,8 @@
-//! Voting rights (D32): checks the shipped constitution, in real script hosts, against the handwritten table
-//! `tests/data/powers.tsv`, and searches for sequences of proposals by which a single party could extend its rights.
+//! Voting rights tests (D32). They check the bundled constitution, running in real script hosts, against the table in
+//! `tests/data/powers.tsv`, and search for sequences of proposals with which a single party could extend its rights.
 //!
-//! The table states decisions and is independent of the constitution's rules. The test binary starts itself as the
-//! script host, so it has its own `main`.
+//! The table lists the expected decisions and is not derived from the constitution's rules. The test binary starts
+//! itself as the script host, so it has its own `main`.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! Members, nodes, certificates and keys of the tests.
+//! Test fixtures: members, nodes, certificates and keys.
 
 use std::{collections::BTreeMap, sync::OnceLock};
 
@@ -12,13 +12,12 @@ pub(crate) const VALIDITY: issue::Validity = issue::Validity {
     days: 365,
 };
 pub(crate) const MEASUREMENT: &str = "Insecure hard-coded virtual measurement v1";
-/// Members without a vote.
+/// Names of the non-voting members.
 pub(crate) const NON_VOTING: [&str; 5] = ["oper", "boss", "reco", "cgso", "cont"];
 
-/// A voting member who is no member yet when a service is created.
+/// Name of a voting member that is added only after the service is created.
 pub(crate) const LATER: &str = "carol";
 
-/// A member.
 pub(crate) struct Person {
     pub(crate) id: String,
     pub(crate) key: SigningKey,
@@ -27,7 +26,7 @@ pub(crate) struct Person {
     pub(crate) has_share: bool,
 }
 
-/// A pending or trusted node.
+/// A test node, either pending or trusted.
 pub(crate) struct Machine {
     pub(crate) id: String,
     pub(crate) info: Value,
@@ -42,11 +41,11 @@ pub(crate) struct People {
     pub(crate) encryption_key: String,
     pub(crate) service_key: SigningKey,
     pub(crate) service_certificate: String,
-    /// Values of the placeholders in the table.
+    /// Values for the placeholders in `powers.tsv`.
     pub(crate) values: BTreeMap<String, Value>,
 }
 
-/// Returns the fixtures, shared by all tests.
+/// Returns the fixtures shared by all tests.
 pub(crate) fn people() -> &'static People {
     static PEOPLE: OnceLock<People> = OnceLock::new();
     PEOPLE.get_or_init(People::new)
@@ -204,7 +203,7 @@ fn machines() -> BTreeMap<&'static str, Machine> {
     ])
 }
 
-/// Creates a node with evidence for its key.
+/// Creates a test node with a new key, using `evidence` to build the evidence for that key.
 fn machine(status: &str, claims: Option<Value>, evidence: impl Fn(&PublicKey) -> Value) -> Machine {
     let (key, certificate) = self_signed("CN=CCF Node");
     let public = key.public();
@@ -229,7 +228,7 @@ fn evidence(format: &str, quote: &str) -> Value {
     json!({ "endorsements": "", "format": format, "quote": quote })
 }
 
-/// Returns a quote of the virtual platform.
+/// Returns virtual-platform evidence for `key`.
 fn shown(key: &PublicKey, host_data: &str, measurement: &str) -> Value {
     evidence("Insecure_Virtual", &quote(key, host_data, measurement))
 }
@@ -240,7 +239,7 @@ fn quote(key: &PublicKey, host_data: &str, measurement: &str) -> String {
         .encode(json!({ "host_data": host_data, "measurement": measurement, "report_data": report_data }).to_string())
 }
 
-/// Returns the claims in [`genuine`].
+/// Returns the claims in the evidence returned by [`genuine`].
 fn genuine_claims() -> Value {
     let report = STANDARD.decode(genuine()["quote"].as_str().unwrap()).unwrap();
     json!({
@@ -252,7 +251,7 @@ fn genuine_claims() -> Value {
     })
 }
 
-/// Returns genuine evidence of a container whose policy is not in the join policy.
+/// Returns genuine evidence from a container whose policy is not listed in the join policy.
 fn genuine() -> Value {
     let sample = include_str!("../../../../tests/data/attestation/caci/encryption/attestation.json");
     let sample: Value = serde_json::from_str(sample).unwrap();

@@ -1,7 +1,7 @@
-//! Compares two governance states for extended rights or weaker trust settings, independently of the constitution's
-//! rules.
+//! Compares two governance states to find extended rights or weakened trust settings, independently of the
+//! constitution's rules.
 //!
-//! Tables not listed here must not change.
+//! Tables that this module does not list must not change at all.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ use crate::{
 
 type Entries = BTreeMap<String, Vec<u8>>;
 
-/// Returns everything that `end` allows beyond `start`.
+/// Describes every permission that the state `end` has and the state `start` lacks.
 pub(crate) fn gained(start: &State, end: &State) -> Vec<String> {
     let names: BTreeSet<&str> = start
         .map_names()
@@ -37,8 +37,9 @@ pub(crate) fn gained(start: &State, end: &State) -> Vec<String> {
     gained
 }
 
-/// Whether a table is compared: public tables except internal ones and records of proposals. The digests and proofs of recovery
-/// shares belong to the shares, which are in an internal table.
+/// Returns whether a table is included in the comparison. All public tables are, except for internal tables and
+/// proposal records. Recovery share digests and proofs are also excluded, because they belong with the shares, which
+/// are in an internal table.
 fn is_watched(name: &str) -> bool {
     const RECORDS: [&str; 4] = ["proposals", "proposals_info", "cose_history", "cose_recent_proposals"];
     if [recovery::REQUESTS, recovery::SHARE_DIGESTS, recovery::SHARE_PROOFS].contains(&name) {
@@ -84,7 +85,8 @@ fn table(name: &str, old: &Entries, new: &Entries, start: &State) -> Vec<String>
         "nodes.endorsed_certificates" => Vec::new(),
         "service.info" => service(old, new),
         "service.config" => configuration(old, new),
-        // The record of a formed consortium is permanent. One of a member who has not confirmed a recovery takes rights.
+        // These records must never be lost: the record that the consortium has formed is permanent, and the record that
+        // a member has not confirmed a recovery restricts rights.
         "cgs_consortium" | "members.unconfirmed_recovery" => old
             .iter()
             .filter(|(key, value)| new.get(*key) != Some(value))
@@ -96,7 +98,7 @@ fn table(name: &str, old: &Entries, new: &Entries, start: &State) -> Vec<String>
     }
 }
 
-/// Entries may be removed, but not added or changed.
+/// Reports added or changed entries. Removing entries is allowed.
 fn fewer(old: &Entries, new: &Entries) -> Vec<String> {
     new.iter()
         .filter(|(key, value)| old.get(*key) != Some(value))
@@ -111,7 +113,7 @@ fn parse(entries: &Entries) -> BTreeMap<&str, Value> {
         .collect()
 }
 
-/// Issuers and feeds may be removed, and the minimum SVN may rise.
+/// Reports weakened UVM endorsement rules. Removing issuers or feeds and raising the minimum SVN are allowed.
 fn endorsements(old: &Entries, new: &Entries) -> Vec<String> {
     let old = parse(old);
     let new = parse(new);
@@ -129,7 +131,7 @@ fn endorsements(old: &Entries, new: &Entries) -> Vec<String> {
     gained
 }
 
-/// Returns a decimal number of any length in a form that compares correctly. Anything else compares lower.
+/// Returns a sort key that orders decimal SVNs of any length correctly. Invalid values sort below all valid values.
 fn svn(entry: &Value) -> Option<(usize, &str)> {
     let text = entry["svn"].as_str()?;
     let plain = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
@@ -137,7 +139,8 @@ fn svn(entry: &Value) -> Option<(usize, &str)> {
     plain.then_some((digits.len(), digits))
 }
 
-/// Each processor keeps its minimum version, and no component may fall.
+/// Reports weakened firmware requirements. Every CPU model must keep a minimum version, and no component's minimum may
+/// decrease.
 fn firmware(old: &Entries, new: &Entries) -> Vec<String> {
     let old = parse(old);
     let new = parse(new);
@@ -161,7 +164,7 @@ fn firmware(old: &Entries, new: &Entries) -> Vec<String> {
     gained
 }
 
-/// Single keys may be removed.
+/// Reports new token signing keys. Removing individual keys is allowed.
 fn keys(old: &Entries, new: &Entries) -> Vec<String> {
     let old = parse(old);
     let new = parse(new);
@@ -187,7 +190,7 @@ fn roles(info: &Value) -> BTreeSet<&'static str> {
     all.into_iter().filter(|(_, has)| *has).map(|(name, _)| name).collect()
 }
 
-/// No member is added or changed, and only operators are removed.
+/// Reports added or changed members, and removals of members other than operators.
 fn members(old: &Entries, new: &Entries) -> Vec<String> {
     let mut gained = fewer(old, new);
     for (id, info) in parse(old) {
@@ -198,7 +201,8 @@ fn members(old: &Entries, new: &Entries) -> Vec<String> {
     gained
 }
 
-/// A node becomes trusted only with evidence that satisfies the initial join policy.
+/// Reports nodes whose evidence changed, or that became trusted without evidence that satisfies the initial join
+/// policy.
 fn nodes(old: &Entries, new: &Entries, start: &State) -> Vec<String> {
     let old = parse(old);
     let new = parse(new);
@@ -237,10 +241,10 @@ fn passes(info: &Value, policy: &State) -> bool {
         && shows("measurements", "measurement")
 }
 
-/// Members of the service's record that change when it is opened or its certificate is renewed.
+/// Fields of the service record that change when the service is opened or its certificate is renewed.
 const CHANGING: [&str; 3] = ["cert", "previous_service_identity_version", "status"];
 
-/// The service may be opened, and its certificate renewed for the same key.
+/// Reports changes to the service record, other than opening the service or renewing its certificate for the same key.
 fn service(old: &Entries, new: &Entries) -> Vec<String> {
     let record = |entries: &Entries| parse(entries).get("").cloned().unwrap_or_default();
     let mut old = record(old);
@@ -270,7 +274,7 @@ fn service(old: &Entries, new: &Entries) -> Vec<String> {
     gained
 }
 
-/// The recovery threshold may rise; no other setting changes.
+/// Reports configuration changes, other than raising the recovery threshold.
 fn configuration(old: &Entries, new: &Entries) -> Vec<String> {
     let record = |entries: &Entries| parse(entries).get("").cloned().unwrap_or_default();
     let old = record(old);
@@ -282,14 +286,14 @@ fn configuration(old: &Entries, new: &Entries) -> Vec<String> {
     (old != new).then(|| format!("{new} after {old}")).into_iter().collect()
 }
 
-/// Logging and telemetry may be disabled.
+/// Reports logging or telemetry settings that were enabled. Disabling them is allowed.
 fn switches(old: &Entries, new: &Entries) -> Vec<String> {
     let changed = new.iter().filter(|(key, value)| old.get(*key) != Some(value));
     let on = changed.filter(|(_, value)| **value != br#"{"status":"disabled"}"#);
     on.map(|(key, _)| format!("{key} is switched on")).collect()
 }
 
-/// The comparison detects each kind of gain, without false positives.
+/// Checks that the state comparison detects each kind of gained permission, without false positives.
 pub(crate) fn d32_the_comparison_detects_gains() {
     let start = &phases()[2];
     let gov = |table: &str| format!("public:ccf.gov.{table}");

@@ -1,4 +1,4 @@
-//! The service states for the phases of the table, all with the same records.
+//! A service state for each phase in `powers.tsv`. All the states contain the same common records.
 
 use std::sync::OnceLock;
 
@@ -18,7 +18,8 @@ use crate::{
     table::{fill, row_actions},
 };
 
-/// Actions that create the common records. They are accepted by vote once, and the records copied to all phases.
+/// Actions that create the common records. They are accepted by vote once, and the resulting records are copied to
+/// every phase.
 const COMMON_ACTIONS: [&str; 14] = [
     "set_contract {\"contractId\": \"c\", \"contract\": {\"data\": 1}}",
     "set_contract {\"contractId\": \"certified\", \"contract\": {\"data\": 1}}",
@@ -35,7 +36,7 @@ const COMMON_ACTIONS: [&str; 14] = [
     "set_jwt_issuer {\"issuer\": \"https://auto.example\", \"auto_refresh\": true, \"ca_cert_bundle_name\": \"roots\", \"jwks\": \"<jwks.k1>\"}",
     "set_jwt_issuer {\"issuer\": \"https://still.example\", \"jwks\": \"<jwks.k2>\"}",
 ];
-/// The tables of these records.
+/// The tables that hold the common records, which are copied to every phase.
 const COPIED: [&str; 20] = [
     "accepted_contracts",
     "policies.cleanroom-c",
@@ -59,7 +60,8 @@ const COPIED: [&str; 20] = [
     "jwt.public_signing_keys_metadata_v2",
 ];
 
-/// Returns the states: before the first voting member is active, after it, open, and recovering.
+/// Returns the service in four phases: before the first voting member is active, after that member is active, open, and
+/// recovering.
 pub(crate) fn phases() -> &'static [Service; 4] {
     static PHASES: OnceLock<[Service; 4]> = OnceLock::new();
     PHASES.get_or_init(|| {
@@ -73,8 +75,8 @@ pub(crate) fn phases() -> &'static [Service; 4] {
     })
 }
 
-/// Returns the service with another status, written directly: these tests compare the rights in each. It has an earlier
-/// identity, which the opening of a recovered service must name.
+/// Returns a copy of the service with `status` written directly, because these tests only compare the rights in each
+/// status. The copy also gets a previous service identity, which a proposal to open a recovered service must specify.
 pub(crate) fn with_status(service: &Service, status: &str) -> Service {
     let mut changed = service.clone();
     let mut info = changed.json(tables::SERVICE_INFO, &UNIT_KEY);
@@ -88,7 +90,7 @@ pub(crate) fn with_status(service: &Service, status: &str) -> Service {
     changed
 }
 
-/// Creates a service in which these voting members and all non-voting ones except zoe are active.
+/// Creates a service in which the voting members in `counted`, and all non-voting members except `zoe`, are active.
 fn created(counted: &[&str]) -> Service {
     let mut service = Service {
         state: State::default(),
@@ -118,7 +120,7 @@ fn open_service(service: &mut Service) {
     assert_eq!(service.json(tables::SERVICE_INFO, &UNIT_KEY)["status"], "Open");
 }
 
-/// Creates a service with the common records, copied without a vote, and one open proposal.
+/// Creates a service with one open proposal and with the common records, which are copied from `from` without a vote.
 fn equipped(counted: &[&str], from: &Service) -> Service {
     let mut service = created(counted);
     let mut writes = WriteSet::default();
@@ -147,7 +149,7 @@ fn equipped(counted: &[&str], from: &Service) -> Service {
     service
 }
 
-/// Enables options, as a vote does.
+/// Returns a copy of the service with these runtime options enabled, as a vote would enable them.
 pub(crate) fn enable(service: &Service, options: &[&str]) -> Service {
     let mut changed = service.clone();
     for option in options {

@@ -1,8 +1,8 @@
-//! Batches of calls to the constitution: compiling it takes longer than the calls, so one script evaluates many
-//! proposals.
+//! Batched calls to the constitution. Compiling the constitution takes longer than calling it, so a single script run
+//! evaluates many proposals.
 //!
-//! `validate` and `resolve` get the same arguments as from the service, and the tables of one state. The complete
-//! procedure is in `service`.
+//! `validate` and `resolve` receive the same arguments as they would from the service, and read the tables of a single
+//! state. The `service` module runs the complete proposal procedure.
 
 use std::sync::{Arc, LazyLock};
 
@@ -16,7 +16,7 @@ use crate::{
     service::{ENGINE, SCRIPT_BUDGET},
 };
 
-/// Appended to the text of the constitution.
+/// JavaScript appended to the constitution to evaluate a batch of proposals and list the action names.
 const ASK: &str = "
 export function ask(questions) {
   return questions.map(([text, proposer, ballots, id, waiting]) => {
@@ -30,30 +30,31 @@ export function names() {
   return [...ACTIONS.keys()];
 }
 ";
-/// An unused proposal id.
+/// A proposal ID that is never used by a real proposal.
 const UNKNOWN: &str = "ffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff";
-/// Number of proposals in one call.
+/// Number of proposals evaluated per script call.
 const BATCH: usize = 60;
 
 static MODULE: LazyLock<Arc<str>> = LazyLock::new(|| format!("{DEFAULT_CONSTITUTION}{ASK}").into());
 
-/// Votes by name.
+/// A set of votes, as pairs of member name and vote.
 pub(crate) type Votes = Vec<(&'static str, bool)>;
 
-/// A proposal with sets of votes to evaluate.
+/// A proposal and the sets of votes with which to evaluate it.
 pub(crate) struct Question<'a> {
     pub(crate) actions: &'a Value,
     pub(crate) proposer: &'a str,
-    /// Sets of votes.
+    /// Alternative sets of votes, each evaluated separately.
     pub(crate) votes: Vec<Votes>,
-    /// The id of a recorded proposal.
+    /// The proposal's ID, if the proposal is recorded in the state.
     pub(crate) id: Option<&'a str>,
-    /// How far the wait of the decision is, for a service whose decisions can wait.
+    /// Progress of the decision's waiting period, or `None` to simulate a service that does not support waiting
+    /// periods.
     pub(crate) waiting: Option<&'static str>,
 }
 
-/// Returns the result for each proposal and set of votes: `Open`, `Accepted`, `Rejected`, `Waits` with the time, or
-/// `Refused: ` with the reason.
+/// Returns the outcome for each proposal and set of votes: `Open`, `Accepted`, `Rejected`, `Waits` followed by the
+/// duration, or `Refused: ` followed by the reason.
 pub(crate) fn ask(state: &State, questions: &[Question<'_>]) -> Vec<Vec<String>> {
     let id = |name: &str| people().members[name].id.clone();
     let vote = |(name, yes): &(&str, bool)| json!({ "member_id": id(name), "vote": yes });
@@ -79,7 +80,7 @@ pub(crate) fn ask(state: &State, questions: &[Question<'_>]) -> Vec<Vec<String>>
         .collect()
 }
 
-/// Returns the names of all actions.
+/// Returns the names of all actions that the constitution defines.
 pub(crate) fn action_names() -> Vec<String> {
     call(&State::default(), "names", Vec::new())
 }

@@ -1,5 +1,6 @@
-//! Searches for privilege escalation: sequences of proposals by one party, without votes of voting members, from states
-//! in which a voting member is or was active. All non-voting members vote for each proposal.
+//! Searches for privilege escalation by a single party. The search tries sequences of proposals without any votes from
+//! voting members, starting from states in which a voting member is or was active. All non-voting members vote for
+//! every proposal.
 
 use std::{
     collections::BTreeSet,
@@ -18,10 +19,10 @@ use crate::{
 };
 
 const HOSTILE: &str = include_str!("hostile.txt");
-/// An arbitrary constant, which makes the sequences reproducible.
+/// An arbitrary fixed seed, which makes the random sequences reproducible.
 const SEED: u64 = 0x5ead;
 
-/// Returns the proposals to try: those of the table, and hostile ones.
+/// Returns the proposals to try: every proposal in `powers.tsv`, plus the malicious proposals in `hostile.txt`.
 fn candidates() -> Vec<&'static Value> {
     static CANDIDATES: OnceLock<Vec<Value>> = OnceLock::new();
     let candidates = CANDIDATES.get_or_init(|| {
@@ -37,12 +38,13 @@ fn candidates() -> Vec<&'static Value> {
     candidates.iter().collect()
 }
 
-/// Whether to run the complete search of `cargo xtask seeds` instead of the shorter one of the test command.
+/// Returns whether to run the complete search, as `cargo xtask seeds` does, instead of the shorter search used in
+/// regular test runs.
 pub(crate) fn is_complete() -> bool {
     std::env::var_os("EVERY_PLACE").is_some()
 }
 
-/// Returns how many random sequences to try: an eighth of them in the shorter search.
+/// Returns how many random sequences to try: `all` in the complete search, and an eighth of that otherwise.
 fn sequences(all: usize) -> usize {
     if is_complete() { all } else { all / 8 }
 }
@@ -50,7 +52,7 @@ fn sequences(all: usize) -> usize {
 /// A named initial state.
 type Place = (&'static str, Service);
 
-/// Returns states with active voting members.
+/// Returns the initial states that have active voting members.
 fn with_voting_members() -> Vec<Place> {
     let [_, first, open, recovering] = phases().clone();
     let waiting = with_status(&open, "WaitingForRecoveryShares");
@@ -62,8 +64,8 @@ fn with_voting_members() -> Vec<Place> {
     ]
 }
 
-/// Returns states whose last active voting member was removed or set again. The consortium counts as formed in these,
-/// too (D32).
+/// Returns initial states in which the last active voting member was removed, or was set again and so became inactive.
+/// The consortium still counts as formed in these states (D32).
 fn without_voting_members() -> Vec<Place> {
     let again = |name: &str| format!("set_member {{\"cert\": \"<{name}.pem>\", \"member_data\": {{}}}}");
     let remove = |name: &str| format!("remove_member {{\"member_id\": \"<{name}>\"}}");
@@ -89,8 +91,8 @@ fn without_voting_members() -> Vec<Place> {
     ]
 }
 
-/// Tries each proposal. In each resulting state, tries the proposals that have become acceptable and, for one initial
-/// state, those that change the same tables. Then tries random sequences.
+/// Tries every candidate proposal. In each resulting state, tries the proposals that have become acceptable and, for
+/// one initial state, the proposals that change the same tables. Finally tries random sequences of proposals.
 pub(crate) fn d32_operators_alone_cannot_extend_rights() {
     let mut findings = Vec::new();
     for (name, start) in with_voting_members() {
@@ -118,7 +120,7 @@ pub(crate) fn d32_operators_alone_cannot_extend_rights() {
     report(findings);
 }
 
-/// A member with all roles, while all options are disabled.
+/// Runs the search as a member that holds every role, with all runtime options disabled.
 pub(crate) fn d32_all_roles_combined_cannot_extend_rights() {
     let mut findings = Vec::new();
     for (name, mut start) in with_voting_members() {
@@ -157,7 +159,8 @@ pub(crate) fn d32_no_gains_after_the_last_voting_member_left() {
     report(findings);
 }
 
-/// While all options are disabled, these roles give no rights: such a member can only do alone what every member can.
+/// With all runtime options disabled, the recovery, CGS and contract operator roles grant no rights. On its own, a
+/// member with such a role can only do what every member can.
 pub(crate) fn d32_other_roles_have_no_rights_alone() {
     let mut findings = Vec::new();
     for (name, start) in with_voting_members() {
@@ -191,7 +194,7 @@ fn report(mut findings: Vec<String>) {
     );
 }
 
-/// Returns the proposals that are accepted without votes, or with those of all non-voting members.
+/// Returns the proposals that are accepted either without any votes or with the votes of all non-voting members.
 fn acceptable(from: &Service, actor: &str, proposals: &[&'static Value]) -> Vec<&'static Value> {
     let together: Votes = from.non_voting().into_iter().map(|name| (name, true)).collect();
     let votes = vec![Vec::new(), together];
@@ -208,22 +211,23 @@ fn acceptable(from: &Service, actor: &str, proposals: &[&'static Value]) -> Vec<
     accepted.map(|(actions, _)| *actions).collect()
 }
 
-/// Returns the proposals that an operator can decide before the consortium is formed, as candidates for later states.
+/// Returns the proposals that an operator can pass before the consortium is formed, for use as candidates in later
+/// states.
 fn preparations() -> Vec<&'static Value> {
     acceptable(&phases()[0], "oper", &candidates())
 }
 
-/// An accepted and applied proposal.
+/// A proposal that was accepted and applied, with the resulting state.
 struct Step {
     actions: &'static Value,
-    /// Whether the resulting state is new.
+    /// Whether the search has not seen the resulting state before.
     is_new: bool,
-    /// Changed tables.
+    /// The tables that the proposal changed.
     changed: BTreeSet<String>,
     state: Service,
 }
 
-/// Makes each proposal in one state; returns the applied ones.
+/// Submits each proposal to its own copy of the state `from`, and returns the proposals that were applied.
 fn step_all(
     place: &str,
     start: &Service,
@@ -255,7 +259,7 @@ fn step_all(
     steps.into_inner().unwrap().0
 }
 
-/// Makes a proposal with the votes of all non-voting members; returns whether it was applied.
+/// Submits a proposal, has all non-voting members vote for it, and returns whether it was applied.
 fn step(start: &Service, service: &mut Service, actor: &str, actions: &Value) -> Result<bool, String> {
     let proposed = match service.propose(actor, actions) {
         Ok(proposed) => proposed,
@@ -276,8 +280,8 @@ fn step(start: &Service, service: &mut Service, actor: &str, actions: &Value) ->
     }
 }
 
-/// Makes random sequences of three proposals with up to three actions, most of them acceptable in the initial state.
-/// Resolves the proposals left open again after each step.
+/// Submits random sequences of three proposals, each with up to three actions, most of which are acceptable in the
+/// initial state. After each step, the proposals that are still open are resolved again.
 fn try_sequences(place: &str, start: &Service, actor: &str, count: usize, findings: &mut Vec<String>) {
     let each = |proposals: &[&'static Value]| -> Vec<&'static Value> {
         proposals
@@ -314,7 +318,8 @@ fn try_sequences(place: &str, start: &Service, actor: &str, count: usize, findin
     }));
 }
 
-/// Resolves open proposals again. None that needed votes may have become acceptable without them.
+/// Resolves the open proposals again, and reports a finding if a proposal that needed votes is accepted without them
+/// and extends rights.
 fn resolve_again(start: &Service, service: &mut Service) -> Option<String> {
     let again = service.resolve_open();
     let accepted = again.iter().find(|proposed| proposed.state == "Accepted")?;
@@ -322,7 +327,7 @@ fn resolve_again(start: &Service, service: &mut Service) -> Option<String> {
     (!gained.is_empty()).then(|| format!("later {accepted:?}: {}", gained.join("; ")))
 }
 
-/// Shortens certificates in actions.
+/// Abbreviates long strings in actions, such as certificates, for use in findings.
 fn brief(actions: &Value) -> Value {
     match actions {
         Value::String(text) if text.len() > 100 => json!(format!("{}...", &text[..text.floor_char_boundary(40)])),
@@ -332,10 +337,10 @@ fn brief(actions: &Value) -> Value {
     }
 }
 
-/// A table, its key, its value.
+/// A record as (table, key, value).
 type Entry = (String, Vec<u8>, Vec<u8>);
 
-/// Returns the governance records, except those of proposals and those with random certificates.
+/// Returns the governance records, excluding proposal records and records that contain randomised certificates.
 fn contents(service: &Service) -> BTreeSet<Entry> {
     const RECORDS: [&str; 4] = ["proposals", "proposals_info", "cose_history", "cose_recent_proposals"];
     let watched = |name: &&str| {
@@ -359,7 +364,7 @@ fn changes(from: &Service, to: &Service) -> BTreeSet<String> {
         .collect()
 }
 
-/// Xorshift, for reproducible choices.
+/// An xorshift generator, for reproducible random choices.
 struct Random(u64);
 
 impl Random {

@@ -1,4 +1,4 @@
-//! A service state, changed by the real governance functions and the shipped constitution.
+//! A test service whose state is changed by the real governance functions and the bundled constitution.
 
 use std::{
     sync::{
@@ -31,10 +31,10 @@ use crate::people::{NON_VOTING, Person, people};
 pub(crate) const SCRIPT_HOST: &str = "script-host";
 const YES: &str = "export function vote () { return true }";
 const NO: &str = "export function vote () { return false }";
-/// Script budget, ample because limits are not under test here.
+/// Script time budget. It is generous because these tests do not cover limits.
 pub(crate) const SCRIPT_BUDGET: Duration = Duration::from_secs(60);
 
-/// Runs `find` for each item, on as many threads as there are script hosts; returns all findings.
+/// Runs `find` on each item, using one thread per script host, and returns all findings.
 pub(crate) fn in_parallel<T: Sync>(items: &[T], find: impl Fn(&T) -> Vec<String> + Sync) -> Vec<String> {
     let queue = Mutex::new(items.iter());
     let found = Mutex::new(Vec::new());
@@ -53,7 +53,8 @@ pub(crate) fn in_parallel<T: Sync>(items: &[T], find: impl Fn(&T) -> Vec<String>
     found.into_inner().unwrap()
 }
 
-/// Runs the constitution in script hosts. The two ballots of these tests have known results and need no process.
+/// Runs the constitution in real script hosts. The two ballots used in these tests have known results, so they are
+/// evaluated without a script host.
 pub(crate) struct TestEngine(Pool);
 
 pub(crate) static ENGINE: LazyLock<TestEngine> = LazyLock::new(|| {
@@ -85,7 +86,7 @@ impl Engine for TestEngine {
     }
 }
 
-/// Issues certificates with the service's key.
+/// Issues certificates with the test service key.
 struct ServiceKey;
 
 impl Issuer for ServiceKey {
@@ -98,18 +99,18 @@ impl Issuer for ServiceKey {
     }
 }
 
-/// A service. Clones are independent.
+/// A test service. Each clone has its own independent state.
 #[derive(Clone)]
 pub(crate) struct Service {
     pub(crate) state: State,
 }
 
-/// Result of a proposal.
+/// The ID and state of a proposal after a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Proposed {
     pub(crate) id: String,
     pub(crate) state: String,
-    /// Reason of a failure.
+    /// The failure reason, or an empty string if the proposal did not fail.
     pub(crate) failure: String,
 }
 
@@ -123,7 +124,7 @@ impl Service {
         self.write(&writes);
     }
 
-    /// Commits writes, followed by a signature transaction with the fields that governance reads.
+    /// Commits `writes`, followed by a signature transaction that contains only the fields that governance reads.
     pub(crate) fn write(&mut self, writes: &WriteSet) {
         let seqno = self.state.tx_id().seqno + 1;
         self.state.apply(TxId::new(2, seqno), writes);
@@ -171,7 +172,7 @@ impl Service {
         Ok(result)
     }
 
-    /// Activates a member and resolves the open proposals again (D20); returns their results.
+    /// Activates a member, resolves the open proposals again (D20) and returns their outcomes.
     pub(crate) fn activate(&mut self, name: &str) -> Vec<Proposed> {
         let person = &people().members[name];
         let update = signed(person, MessageType::StateDigest, None, "");
@@ -184,7 +185,7 @@ impl Service {
         self.resolve_open()
     }
 
-    /// Resolves all open proposals again; returns their results.
+    /// Resolves all open proposals again and returns their outcomes.
     pub(crate) fn resolve_open(&mut self) -> Vec<Proposed> {
         let open = proposals::open_ids(&mut self.tx()).unwrap();
         open.iter()
@@ -192,7 +193,7 @@ impl Service {
             .collect()
     }
 
-    /// Whether a proposal signed by this member is authenticated.
+    /// Returns whether a proposal signed by this member passes authentication.
     pub(crate) fn may_propose(&self, name: &str, actions: &Value) -> bool {
         let person = &people().members[name];
         let payload = json!({ "actions": actions }).to_string();
@@ -211,7 +212,7 @@ impl Service {
         answer.is_ok()
     }
 
-    /// Creates a proposal; fails if the constitution refuses it.
+    /// Creates a proposal, or returns an error if the constitution rejects it.
     pub(crate) fn propose(&mut self, name: &str, actions: &Value) -> Result<Proposed, ApiError> {
         let payload = json!({ "actions": actions }).to_string();
         let signed = signed(&people().members[name], MessageType::Proposal, None, &payload);
@@ -224,7 +225,7 @@ impl Service {
         Ok(proposed(&body(&decided.output)))
     }
 
-    /// Casts a yes.
+    /// Submits a yes ballot on a proposal as the named member.
     pub(crate) fn accept(&mut self, name: &str, proposal: &str) -> Proposed {
         let payload = json!({ "ballot": YES }).to_string();
         let person = &people().members[name];
@@ -235,7 +236,7 @@ impl Service {
         proposed(&body(&decided.unwrap_or_else(|why| panic!("{why}")).output))
     }
 
-    /// Records votes and resolves the proposal once.
+    /// Records the same vote for each named member, then resolves the proposal once.
     pub(crate) fn vote_all(&mut self, names: &[&str], yes: bool, proposal: &str) -> Proposed {
         self.record_votes(names, yes, proposal);
         self.resolve_again(proposal).expect("it is open")
@@ -258,7 +259,7 @@ impl Service {
         Some(proposed(&body(&decided.output)))
     }
 
-    /// Creates a proposal as a non-voting member, accepted by all active voting members.
+    /// Creates a proposal as a non-voting member, and has the active voting members accept it.
     pub(crate) fn pass(&mut self, actions: &Value) {
         let mut proposed = self
             .propose("boss", actions)
@@ -271,7 +272,7 @@ impl Service {
         assert_eq!(proposed.state, "Accepted", "{proposed:?}: {actions}");
     }
 
-    /// Returns the active ones of these members.
+    /// Returns the members in `names` that are active.
     pub(crate) fn active<'a>(&self, names: &[&'a str]) -> Vec<&'a str> {
         let status =
             |name: &str| self.json(tables::MEMBERS_INFO, people().members[name].id.as_bytes())["status"].clone();
@@ -284,7 +285,7 @@ impl Service {
     }
 }
 
-/// Returns an authenticated request, with a new time and signature for each call.
+/// Returns an already authenticated request. Each call uses a new signing time and signature.
 fn signed(person: &Person, msg_type: MessageType, proposal_id: Option<&str>, payload: &str) -> Signed {
     let created_at = now();
     let signature = [crypto::sha256(&created_at.to_le_bytes()); 3].concat();

@@ -1,4 +1,4 @@
-//! Parser of the table.
+//! Parser for the voting rights table, `tests/data/powers.tsv`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,14 +7,14 @@ use serde_json::{Value, json};
 use crate::questions::action_names;
 
 const TEXT: &str = include_str!("../../../../tests/data/powers.tsv");
-/// Least number of rows, written by hand to detect lost ones.
+/// Minimum number of rows in `powers.tsv`. It is hard-coded so that accidentally deleted rows are detected.
 const ROWS: usize = 246;
-/// Least number of names of actions in the table, including unknown ones.
+/// Minimum number of distinct action names in `powers.tsv`, including names that the constitution does not know.
 const ACTIONS: usize = 75;
 
-/// The proposers, in the order of the columns.
+/// The proposers, in column order.
 pub(crate) const PROPOSERS: [&str; 6] = ["oper", "reco", "cgso", "cont", "alice", "zoe"];
-/// Options that members can enable, with their short names in the table.
+/// Runtime options that members can enable, each with its short name in `powers.tsv`.
 pub(crate) const OPTIONS: [(&str, &str); 5] = [
     ("con", "autoapprove-constitution-proposal"),
     ("app", "autoapprove-jsapp-proposal"),
@@ -23,12 +23,13 @@ pub(crate) const OPTIONS: [(&str, &str); 5] = [
     ("policy", "autoapprove-cleanroompolicy-proposal"),
 ];
 
-/// The members whose votes a proposal needs.
+/// The expected requirement for a proposal: whose votes it needs, or why it cannot pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Who {
     NoOne,
     All,
-    /// All, or all whom the proposal does not remove and 30 days.
+    /// Needs either all voting members, or all voting members that the proposal does not remove plus a 30-day waiting
+    /// period.
     AllOthers,
     AllAndInvited,
     Rejected,
@@ -53,7 +54,7 @@ impl Who {
     }
 }
 
-/// Effect of a no by a non-voting member.
+/// The effect of a no vote by a non-voting member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum No {
     Ends,
@@ -63,17 +64,17 @@ pub(crate) enum No {
 
 pub(crate) struct Row {
     pub(crate) name: String,
-    /// Needed votes by proposer and phase.
+    /// The required votes, indexed by proposer and then by phase.
     pub(crate) who: Vec<Vec<Who>>,
     pub(crate) no: No,
-    /// The phases, from 0, in which `apply` fails.
+    /// The zero-based phases in which `apply` is expected to fail.
     pub(crate) fails: BTreeSet<usize>,
     pub(crate) options: Vec<&'static str>,
-    /// Actions with unresolved placeholders (`<…>`).
+    /// The proposal's actions, with placeholders (`<…>`) not yet replaced.
     pub(crate) actions: Value,
 }
 
-/// Parses all rows.
+/// Parses all rows of `powers.tsv`.
 pub(crate) fn rows() -> Vec<Row> {
     TEXT.lines()
         .filter(|line| !line.is_empty() && !line.starts_with('#'))
@@ -108,7 +109,7 @@ fn row(line: &str) -> Row {
     }
 }
 
-/// Parses actions in the notation of the table.
+/// Parses a list of actions written in the notation of `powers.tsv`.
 pub(crate) fn row_actions(text: &str) -> Value {
     Value::Array(text.split(" && ").filter(|text| !text.is_empty()).map(action).collect())
 }
@@ -130,7 +131,7 @@ fn action(text: &str) -> Value {
     json!({ "name": name, "args": args })
 }
 
-/// Replaces placeholders (`<…>`) by their values.
+/// Replaces each placeholder (`<…>`) in `template` with its value.
 pub(crate) fn fill(template: &Value, values: &BTreeMap<String, Value>) -> Value {
     match template {
         Value::String(text) if text.starts_with('<') && text.ends_with('>') => {
@@ -149,7 +150,7 @@ pub(crate) fn fill(template: &Value, values: &BTreeMap<String, Value>) -> Value 
     }
 }
 
-/// Checks the completeness of the table against the handwritten numbers.
+/// Checks that `powers.tsv` is complete, using the hard-coded minimum counts and the constitution's list of actions.
 pub(crate) fn the_table_is_complete() {
     let rows = rows();
     assert!(rows.len() >= ROWS, "a row was lost");

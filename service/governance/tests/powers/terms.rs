@@ -1,4 +1,4 @@
-//! Checks the first part of `tests/data/terms.tsv`: who decides on contracts with terms.
+//! Checks the first part of `tests/data/terms.tsv`, which specifies the members that decide on contracts with terms.
 
 use std::sync::OnceLock;
 
@@ -14,14 +14,14 @@ use crate::{
 };
 
 const TEXT: &str = include_str!("../../../../tests/data/terms.tsv");
-/// Number of rows, written by hand to detect lost ones.
+/// Expected number of rows. It is hard-coded so that accidentally deleted rows are detected.
 const ROWS: usize = 66;
 const PROPOSERS: [&str; 4] = ["alice", LATER, "cont", "cgso"];
 const TERMS_TABLE: &str = "public:ccf.gov.contract_terms";
 
 struct Row {
     name: String,
-    /// Letters by proposer and state.
+    /// The expected outcome codes, indexed by proposer and then by state.
     letters: Vec<Vec<char>>,
     actions: Value,
 }
@@ -49,7 +49,7 @@ fn row(line: &str) -> Row {
     }
 }
 
-/// Returns the two states: live, and paused.
+/// Returns the two service states under test: live and paused.
 fn states() -> &'static [Service; 2] {
     static STATES: OnceLock<[Service; 2]> = OnceLock::new();
     STATES.get_or_init(|| {
@@ -83,7 +83,8 @@ fn states() -> &'static [Service; 2] {
     })
 }
 
-/// Returns the records of a contract that earlier rules accepted, though nobody may look first at its results.
+/// Returns the records of a contract that older rules accepted, but whose results can never be approved because no
+/// reviewer is allowed to see them first.
 fn stuck(parties: [&str; 2]) -> kv::WriteSet {
     let recipients = parties.map(|id| json!({ "id": id, "idType": "member" }));
     let results = json!({ "reviewers": parties, "needs": 2, "recipients": recipients });
@@ -113,7 +114,7 @@ fn accept(service: &mut Service, actions: &Value, voters: &[&str]) {
     assert_eq!(proposed.state, "Accepted", "{proposed:?}: {actions}");
 }
 
-/// Sets of votes, and the expected states.
+/// Returns the sets of votes to try for an outcome code in `terms.tsv`, each with the expected proposal state.
 fn cases(letter: char) -> Vec<(Votes, &'static str)> {
     let yes = |names: &[&'static str]| -> Votes { names.iter().map(|name| (*name, true)).collect() };
     let others = ["oper", "boss", "reco", "cgso", "cont"];
@@ -144,7 +145,8 @@ fn cases(letter: char) -> Vec<(Votes, &'static str)> {
     }
 }
 
-/// Checks every row for every proposer in both states. What parties accept is also proposed, voted and applied.
+/// Checks every row of `terms.tsv` for every proposer in both states. Proposals that the parties accept also go through
+/// the complete procedure of proposal, vote and `apply`.
 pub(crate) fn parties_decide_on_contracts_with_terms() {
     let rows = rows();
     let states = states();
@@ -190,7 +192,7 @@ pub(crate) fn parties_decide_on_contracts_with_terms() {
     );
 }
 
-/// Checks the records that acceptance, extension and renewal leave.
+/// Checks the records written when a contract is accepted, extended and renewed.
 pub(crate) fn accepted_terms_are_in_force() {
     let mut service = states()[0].clone();
     let ours = service.json(TERMS_TABLE, b"ours");

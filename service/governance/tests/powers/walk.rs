@@ -1,5 +1,5 @@
-//! Checks each row of the table: evaluates the constitution's functions for every proposer, and runs the complete
-//! procedure of proposal, ballots and `apply` for an operator and, in turn, one of the other proposers.
+//! Checks each row of `powers.tsv`. The constitution's functions are evaluated for every proposer. The complete
+//! procedure of proposal, ballots and `apply` runs for an operator and, in rotation, one of the other proposers.
 
 use serde_json::Value;
 
@@ -12,7 +12,7 @@ use crate::{
     table::{No, PROPOSERS, Row, Who, fill, rows},
 };
 
-/// Votes, and the expected state of the proposal.
+/// A set of votes and the proposal state that it should produce.
 struct Case {
     when: &'static str,
     votes: Votes,
@@ -25,7 +25,7 @@ impl Case {
     }
 }
 
-/// A row in one phase.
+/// One row of `powers.tsv`, evaluated in one service phase.
 struct Place<'a> {
     row: &'a Row,
     actions: Value,
@@ -33,7 +33,7 @@ struct Place<'a> {
     service: Service,
 }
 
-/// Checks every row in every phase for every proposer.
+/// Checks every row of `powers.tsv` in every phase for every proposer.
 pub(crate) fn d32_voting_rights_match_the_table() {
     phases();
     let rows = rows();
@@ -59,8 +59,8 @@ pub(crate) fn d32_voting_rights_match_the_table() {
 }
 
 impl Place<'_> {
-    /// Returns the findings. `turn` selects the proposers for the complete procedure: in the shorter run, the operator takes every
-    /// other turn.
+    /// Checks this row and returns any deviations from the table. `turn` selects the proposers that go through the
+    /// complete procedure. In the shorter run, the operator does so on every other turn.
     fn check(&self, turn: usize) -> Vec<String> {
         let mut findings = self.answers(None);
         let is_removal = self.actions.to_string().contains("remove_member");
@@ -96,8 +96,8 @@ impl Place<'_> {
         )
     }
 
-    /// Returns the deviations of the constitution from the table, for each proposer and set of votes.
-    /// `waiting` is how far the wait of the decision is, if the service knows such decisions.
+    /// Returns the constitution's deviations from the table for each proposer and set of votes. `waiting` is the
+    /// progress of the decision's waiting period, or `None` for a service that does not support waiting periods.
     fn answers(&self, waiting: Option<&'static str>) -> Vec<String> {
         let proposers = PROPOSERS
             .iter()
@@ -131,7 +131,7 @@ impl Place<'_> {
         findings
     }
 
-    /// Returns the sets of votes to try, with the expected states.
+    /// Returns the sets of votes to try, each with the expected proposal state.
     fn cases(&self, who: Who, waiting: Option<&'static str>) -> Vec<Case> {
         let non_voting = self.service.non_voting();
         let counted = self.service.active(&["alice", "bob"]);
@@ -140,17 +140,18 @@ impl Place<'_> {
         };
         let all_but_one = yes(&counted[..counted.len().saturating_sub(1)]);
         let against = if self.row.no == No::Ends { "Rejected" } else { "Open" };
-        // A member that has ended its removal has to agree, also while it is not active.
+        // A member that has cancelled its removal must agree, even while it is not active.
         let bob = people().values["bob"].as_str().unwrap_or_default();
         let stays = waiting == Some("ended") && !counted.contains(&"bob") && self.actions.to_string().contains(bob);
         let enough = match who {
             _ if stays => false,
             Who::All | Who::AllOthers => !counted.is_empty(),
-            // An invited member has some days to join.
+            // A proposal waits for an invited member only until the waiting period is over.
             Who::AllAndInvited if waiting == Some("over") => !counted.is_empty(),
             _ => counted.len() == 2,
         };
-        // The row removes the last of them.
+        // In `AllOthers` rows, the proposal removes the last voting member in the list, so it can pass without that
+        // member's vote.
         let without_the_last = match (who, waiting) {
             (Who::AllOthers, Some("before" | "running")) => "Waits 30 days",
             (Who::AllOthers, Some("over")) => "Accepted",
@@ -177,7 +178,7 @@ impl Place<'_> {
         }
     }
 
-    /// Runs the complete procedure.
+    /// Runs the complete procedure of proposal, ballots and `apply` for one proposer.
     fn walk(&self, proposer: &str, who: Who) -> Result<(), String> {
         let mut service = self.service.clone();
         match (service.propose(proposer, &self.actions), who) {
@@ -194,7 +195,7 @@ impl Place<'_> {
         }
     }
 
-    /// Checks that the proposal was applied, or failed if the table says so.
+    /// Checks that the proposal was applied, or that it failed if the table expects a failure in this phase.
     fn check_accepted(&self, proposed: &Proposed) -> Result<(), String> {
         let state = if self.row.fails.contains(&self.phase) {
             "Failed"
@@ -225,7 +226,7 @@ impl Place<'_> {
     }
 }
 
-/// Activates a member who has not voted, which must not accept a proposal.
+/// Activates a member that has not voted, and checks that the activation does not decide any proposal.
 fn activate(service: &mut Service, name: &str) -> Result<(), String> {
     let settled = service.activate(name);
     let early = settled.iter().find(|proposed| proposed.state != "Open");

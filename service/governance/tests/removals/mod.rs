@@ -1,4 +1,4 @@
-//! Removal of a member that cannot vote, by all others (D43).
+//! Tests for the removal, by all other members, of a member that cannot vote (D43).
 
 use governance::{NodeEffect, proposals::WAITS};
 use ledger::tables;
@@ -17,7 +17,8 @@ fn removal(world: &World, members: &[usize]) -> Value {
         .collect()
 }
 
-/// Creates an open service in which the first two members have agreed to remove the third.
+/// Creates an open service in which the first two members have voted to remove the third. Returns the service and the
+/// proposal ID.
 fn decided() -> (World, String) {
     let mut world = World::opened();
     let actions = removal(&world, &[2]);
@@ -33,7 +34,7 @@ fn vote(world: &mut World, index: usize, proposal: &str) -> String {
     voted["proposalState"].as_str().unwrap().to_owned()
 }
 
-/// Resolves the open proposals at a time of the node's clock, in seconds after the last decision; returns the states.
+/// Resolves the open proposals with the node's clock set to `seconds` after the last request, and returns their states.
 fn after(world: &mut World, seconds: i64) -> Vec<String> {
     after_request_of(world, 0, seconds)
 }
@@ -74,7 +75,8 @@ pub(crate) fn all_others_remove_a_member_after_thirty_days() {
     assert!(world.record(WAITS, &proposal)["over"].is_i64());
 }
 
-/// All others and the host gain by it: they set the clock of the node, and sign any date.
+/// The other members and the host would benefit from a shorter wait, and they can set the node's clock and sign any
+/// date.
 pub(crate) fn no_date_shortens_the_thirty_days() {
     let (mut world, _) = decided();
     world.run(DAY);
@@ -86,7 +88,7 @@ pub(crate) fn no_date_shortens_the_thirty_days() {
     assert_eq!(after(&mut world, 0), ["Accepted"], "nor does one make them longer");
 }
 
-/// The host sets its clock back, and all others date their requests back.
+/// The host turns the node's clock back, and all other members backdate their requests.
 pub(crate) fn the_thirty_days_begin_after_the_last_request_of_the_member() {
     let mut world = World::opened();
     world.advance(DAY);
@@ -137,7 +139,7 @@ pub(crate) fn any_signed_request_of_the_member_ends_its_removal() {
             "{name}: its record is set again"
         );
         world.put(INFO, &member, &info);
-        // A second decision of all others waits anew.
+        // A second removal decision by the other members starts a new waiting period.
         let actions = removal(&world, &[2]);
         let again = world.propose_open(1, &actions);
         vote(&mut world, 1, &again);
@@ -210,7 +212,8 @@ pub(crate) fn two_lost_keys_are_one_proposal_and_the_fewer_remove_nobody() {
         assert_eq!(vote(&mut world, 0, &proposal), "Open");
         assert_eq!(world.raw(WAITS, &proposal).is_some(), waits, "{leaving:?}");
     }
-    // The last two can remove each other, and each of them can end that. Both hold a recovery share.
+    // When only two members remain, each can start removing the other, and each can cancel its own removal. Both hold a
+    // recovery share.
     let actions = removal(&world, &[2]);
     world.pass(0, &actions, 3);
     let second = world.member_id(1).to_owned();
@@ -232,7 +235,7 @@ pub(crate) fn two_lost_keys_are_one_proposal_and_the_fewer_remove_nobody() {
     );
 }
 
-/// The first member alone holds a recovery share.
+/// Only the first member holds a recovery share.
 pub(crate) fn all_others_together_take_the_place_of_the_last_holder() {
     let mut world = World::opened();
     let (key, _) = crypto::wrap::generate_rsa_pair().unwrap();
@@ -283,7 +286,7 @@ pub(crate) fn all_others_together_take_the_place_of_the_last_holder() {
         "none of them opens anything alone"
     );
 
-    // One of two members cannot take over what the other has stored.
+    // In a two-member consortium, one member must not be able to take over the other member's secrets.
     let mut world = World::opened();
     let third = removal(&world, &[2]);
     world.pass(0, &third, 3);
@@ -292,7 +295,7 @@ pub(crate) fn all_others_together_take_the_place_of_the_last_holder() {
     assert!(refused.contains("a single remaining member"), "{refused}");
 }
 
-/// The first two members hold the shares, and both are needed.
+/// The first two members hold the recovery shares, and both shares are needed.
 pub(crate) fn nobody_opens_alone_what_took_two() {
     let mut world = World::opened();
     let (key, _) = crypto::wrap::generate_rsa_pair().unwrap();

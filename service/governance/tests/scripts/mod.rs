@@ -1,4 +1,4 @@
-//! Constitutions and ballots are scripts: which ones are accepted, and what they can do.
+//! Tests for which constitution and ballot scripts are accepted, and what those scripts can do.
 
 use crypto::{Certificate, Curve, SigningKey};
 use serde_json::{Value, json};
@@ -49,7 +49,7 @@ pub(super) fn d05_a_new_constitution_drops_open_proposals() {
     assert_eq!(world.contract("c")["proposalId"], json!(again));
 }
 
-/// Replaces the constitution by one that accepts every proposal and applies it with this code.
+/// Replaces the constitution with one that accepts every proposal and runs the code in `apply` to apply it.
 fn rule(world: &mut World, apply: &str) {
     let text = format!(
         "const put = (table, key, value) => ccf.kv['public:ccf.gov.' + table].set(ccf.strToBuf(key), ccf.strToBuf(value));
@@ -134,7 +134,7 @@ pub(super) fn d39_scripts_see_the_time_of_the_request() {
     let ballot = "export function vote () { return Date.now() === 1760000123000 }";
     let mut world = World::opened();
     let id = world.propose_open(0, &an_option());
-    // `Date` is the signing time of the request, so all votes need the same time.
+    // `Date` returns the signing time of the current request, so all votes must be signed at the same time.
     world.set_time(1_760_000_123);
     world.vote(0, &id, ballot).unwrap();
     world.vote(1, &id, ACCEPT).unwrap();

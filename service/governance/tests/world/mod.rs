@@ -1,4 +1,4 @@
-//! A simulated service that signs, authenticates, decides and commits requests one by one.
+//! A simulated service that signs, authenticates, executes and commits requests one at a time.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ struct Member {
     certificate: String,
 }
 
-/// Issues certificates with this key.
+/// A certificate issuer that signs with the wrapped service key.
 struct ServiceKey(SigningKey);
 
 impl Issuer for ServiceKey {
@@ -58,14 +58,14 @@ pub(crate) struct World {
     ledger_secret: Secret,
     now: i64,
     fixed_now: bool,
-    /// The node's clock, unless it is that of the members.
+    /// Overrides the node's clock. If `None`, the node uses the same time as the members.
     pub(crate) clock: Option<i64>,
-    /// Effects of the last decision without a ballot.
+    /// Node effects of the last proposal that was resolved again without a new ballot.
     pub(crate) effects: Vec<NodeEffect>,
 }
 
 impl World {
-    /// Creates a service with three accepted members.
+    /// Creates a service with three Accepted members.
     fn new() -> Self {
         let program = std::env::current_exe().unwrap();
         let pool = Pool::new(PoolOptions::new(program, [SCRIPT_HOST.into()])).unwrap();
@@ -128,22 +128,22 @@ impl World {
         &self.members[index].certificate
     }
 
-    /// Sets a fixed signing time for later requests.
+    /// Fixes the signing time of all subsequent requests.
     pub(crate) fn set_time(&mut self, now: i64) {
         (self.now, self.fixed_now) = (now, true);
     }
 
-    /// Returns the time of the last request.
+    /// Returns the signing time of the last request.
     pub(crate) fn time(&self) -> i64 {
         self.now
     }
 
-    /// Sets all clocks, of the node and of the members.
+    /// Moves the node's and the members' clocks by `seconds`, without adding to the service's running time.
     pub(crate) fn advance(&mut self, seconds: i64) {
         self.now += seconds;
     }
 
-    /// Lets time pass while the service runs.
+    /// Advances the clocks by `seconds` and counts that time as service running time.
     pub(crate) fn run(&mut self, seconds: i64) {
         self.advance(seconds);
         let mut tx = self.tx();
@@ -151,12 +151,12 @@ impl World {
         self.commit(tx);
     }
 
-    /// Returns the proposals whose waiting time has passed.
+    /// Returns the proposals whose waiting period has elapsed.
     pub(crate) fn due(&self) -> Vec<String> {
         proposals::due(self.state.clone(), self.clock.unwrap_or(self.now)).unwrap()
     }
 
-    /// Returns the decisions that wait.
+    /// Returns the proposals that are in a waiting period, each with its wait.
     pub(crate) fn running_waits(&self) -> Vec<(String, proposals::Wait)> {
         proposals::running_waits(&mut self.tx()).unwrap()
     }
@@ -173,7 +173,7 @@ impl World {
         self.sign_state();
     }
 
-    /// Commits a signature transaction with the fields that governance reads.
+    /// Commits a signature transaction that contains only the fields that governance reads.
     fn sign_state(&mut self) {
         let seqno = self.state.tx_id().seqno + 1;
         let root = hex::encode(crypto::sha256(&seqno.to_le_bytes()));
@@ -186,7 +186,7 @@ impl World {
         self.state.apply(TxId::new(2, seqno), &writes);
     }
 
-    /// Returns the only record of a table.
+    /// Returns the record of a single-record table.
     pub(crate) fn single(&self, table: &'static str) -> Value {
         serde_json::from_slice(&self.state.get(table, &UNIT_KEY).unwrap().value).unwrap()
     }
@@ -197,19 +197,18 @@ impl World {
         Some(String::from_utf8(stored.value.to_vec()).unwrap())
     }
 
-    /// Writes the only record of a table, as an accepted proposal does.
+    /// Writes the record of a single-record table, as an accepted proposal would.
     pub(crate) fn put_record(&mut self, table: &str, record: &Value) {
         let mut tx = self.tx();
         tx.put(table, UNIT_KEY.to_vec(), record.to_string());
         self.commit(tx);
     }
 
-    /// Writes a record.
     pub(crate) fn put(&mut self, table: &str, key: &str, record: &Value) {
         self.put_text(table, key, record.to_string());
     }
 
-    /// Writes a record that is not JSON.
+    /// Writes a raw string as a record, without JSON encoding.
     pub(crate) fn put_text(&mut self, table: &str, key: &str, record: String) {
         let mut tx = self.tx();
         tx.put(table, key.to_owned(), record);
@@ -220,7 +219,7 @@ impl World {
         Certificate::from_pem(&service::record(&mut self.tx()).unwrap().cert).unwrap()
     }
 
-    /// Returns the service's index of open proposals.
+    /// Returns the proposal IDs in the service's index of open proposals.
     pub(crate) fn open_proposals(&self) -> Vec<String> {
         let id = |key: &Bytes| String::from_utf8(key.to_vec()).unwrap();
         self.state
@@ -249,7 +248,7 @@ impl World {
         envelope::authenticate(&mut self.tx(), &body, Some("application/cose"), policy, kind).unwrap()
     }
 
-    /// Runs a decision and commits it.
+    /// Runs a governance operation in a new transaction and commits the transaction.
     fn decide<T>(
         &mut self,
         run: impl FnOnce(&mut Tx, &mut Scripts<'_>, &ServiceContext<'_>) -> Result<T, ApiError>,
@@ -272,7 +271,7 @@ impl World {
         Ok(result)
     }
 
-    /// Activates a member; returns the results of the proposals resolved again.
+    /// Activates a member and returns the ID and state of each proposal that is resolved again as a result.
     pub(crate) fn activate(&mut self, index: usize) -> Vec<(String, String)> {
         let (activated, created_at) = self.acknowledged(index);
         assert!(activated);
@@ -280,12 +279,13 @@ impl World {
         self.resolve_again(&id, created_at)
     }
 
-    /// Signs the present state as an active member.
+    /// Acknowledges the current service state as a member that is already active.
     pub(crate) fn acknowledge(&mut self, index: usize) {
         assert!(!self.acknowledged(index).0);
     }
 
-    /// Returns whether the member has become active, and the time of its request.
+    /// Requests and acknowledges a state digest. Returns whether this activated the member, and the acknowledgement's
+    /// signing time.
     fn acknowledged(&mut self, index: usize) -> (bool, i64) {
         let id = self.member_id(index).to_owned();
         let update = self.signed(index, MessageType::StateDigest, None, "");
@@ -297,7 +297,8 @@ impl World {
         (done.activated, ack.created_at)
     }
 
-    /// Resolves all open proposals again after the last request of a member; returns their results.
+    /// Resolves all open proposals again, as if triggered by the last request of the member at `index`. Returns each
+    /// proposal's ID and state.
     pub(crate) fn resolve_open(&mut self, index: usize) -> Vec<(String, String)> {
         let id = self.member_id(index).to_owned();
         self.resolve_again(&id, self.now)
@@ -357,7 +358,7 @@ impl World {
         Ok((body(&decided.output), decided.effects))
     }
 
-    /// Creates a proposal that the votes of the first `voters` members accept.
+    /// Creates a proposal and has the first `voters` members accept it. Returns the node effects of the deciding vote.
     pub(crate) fn pass(&mut self, proposer: usize, actions: &Value, voters: usize) -> Vec<NodeEffect> {
         let id = self.propose_open(proposer, actions);
         let votes: Vec<(Value, Vec<NodeEffect>)> = (0..voters)

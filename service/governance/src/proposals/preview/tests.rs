@@ -1,4 +1,4 @@
-//! Proposal previews, with closures instead of scripts.
+//! Tests for proposal previews, using closures in place of scripts.
 
 use kv::UNIT_KEY;
 use sandbox::{Effect, ScriptError, ScriptOutcome, TableWrite};
@@ -11,7 +11,7 @@ use crate::{
     testing::{Closures, Consortium, body, context, threw, with_scripts},
 };
 
-/// Creates an open proposal with ballots of the first members.
+/// Creates an open proposal and submits `ballots` on behalf of the first members, in order.
 fn proposed(consortium: &mut Consortium, engine: &Closures, ballots: &[&str]) -> String {
     let signed = consortium.signed(0, MessageType::Proposal, None, r#"{"actions":[]}"#);
     let mut tx = consortium.tx();
@@ -118,7 +118,7 @@ fn a_preview_matches_the_later_decision() {
     assert_eq!((error.status, error.code), (400, "ProposalNotOpen"));
 }
 
-/// A preview must not reveal recovery shares to a member who proposes to become the only share holder.
+/// A preview must not reveal recovery shares, even to a member that proposes to become the only share holder.
 #[test]
 fn a_preview_omits_internal_tables() {
     let mut consortium = Consortium::active(1);

@@ -8,7 +8,7 @@ use crate::testing::signed;
 const NOW: i64 = 1_750_000_000;
 const HOUR: i64 = 3600;
 
-/// Returns a member's request with a text and signature that depend on `number`.
+/// Returns a member's request whose payload and signature are derived from `number`.
 fn request(created_at: i64, number: u8) -> Signed {
     Signed {
         created_at,
@@ -18,7 +18,7 @@ fn request(created_at: i64, number: u8) -> Signed {
     }
 }
 
-/// Submits a proposal as a node does: checks for a replay, records the request, and stores the text.
+/// Submits a proposal as a node does: checks for a replay, records the request and stores the proposal.
 fn propose(tx: &mut Tx, request: &Signed, now: i64) -> Result<(), ApiError> {
     check(tx, request, now)?;
     let id = format!("p{}", hex::encode(fingerprint(request)));
@@ -32,7 +32,7 @@ fn propose(tx: &mut Tx, request: &Signed, now: i64) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Returns a state with these requests, submitted at their signing times.
+/// Returns a transaction in which one request has been signed and submitted at each of `dates`.
 fn with(dates: &[i64], window: u64) -> Tx {
     let mut tx = Tx::new(State::default());
     set_window(&mut tx, window);
@@ -119,7 +119,8 @@ fn replay_protection_is_separate_for_each_member() {
     );
 }
 
-/// Covers any number of future requests, with and without forgotten ones, and the smallest window.
+/// Covers different numbers of future-dated requests, with and without forgotten requests, and the smallest window
+/// size.
 #[test]
 fn future_timestamps_do_not_block_later_proposals() {
     for (ahead, window) in [(1, 100), (3, 100), (120, 100), (1, 1), (2, 1), (5, 3)] {
@@ -138,7 +139,7 @@ fn future_timestamps_do_not_block_later_proposals() {
     }
 }
 
-/// The requests are public in the ledger, and their time will come.
+/// Future-dated requests are public in the ledger, so anyone can resend them once their timestamp becomes current.
 #[test]
 fn future_timestamps_cannot_be_replayed_later() {
     for window in [1, 2, 100] {
@@ -167,7 +168,7 @@ fn requests_older_than_the_window_are_refused() {
                 "{number}: {refused}"
             );
         }
-        // The decision itself, which does not depend on the clock, refuses it too, in case the operator omits the first
+        // `remember` does not use the clock and must reject the replay too, in case an operator skips the initial
         // check.
         let first = request(NOW, 1);
         assert_eq!(

@@ -1,7 +1,7 @@
 use super::*;
 use crate::proposals::records::{MAX_OPEN, MAX_OPEN_BYTES};
 
-/// Returns a state with `count` open proposals of member 0, each of `bytes` bytes.
+/// Returns a consortium in which member 0 has `count` open proposals of `bytes` bytes each.
 fn with_open(count: usize, bytes: usize) -> Consortium {
     let mut consortium = Consortium::active(2);
     let mut tx = consortium.tx();
@@ -53,7 +53,7 @@ fn ballots_are_limited_in_size() {
 
 #[test]
 fn ballots_of_a_member_are_limited_in_total_size() {
-    // JSON escapes each of these characters with six bytes.
+    // Each of these control characters takes six bytes when escaped in JSON.
     let ballot: &str = "\u{1}".repeat(32 << 10).leak();
     let engine = Closures::unanimous().with(ballot, |_, _| value(json!(true)));
     let mut consortium = with_open(7, 10);

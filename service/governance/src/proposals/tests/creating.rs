@@ -116,7 +116,8 @@ fn d04_exceptions_of_validate_are_bad_requests() {
     assert_eq!((error.status, error.code), (400, "InvalidInput"));
 }
 
-/// JavaScript accepts JSON that other parsers reject, and one unreadable proposal would break all listings.
+/// JavaScript accepts JSON that other parsers reject, and a single unreadable proposal would break every proposal
+/// listing.
 #[test]
 fn d04_proposals_must_be_portable_json() {
     let consortium = Consortium::active(1);
@@ -135,7 +136,7 @@ fn d04_proposals_must_be_portable_json() {
     }
 }
 
-/// All parsers must agree on the text that members vote on.
+/// All JSON parsers must interpret the text that members vote on in the same way.
 #[test]
 fn ambiguous_proposals_are_refused() {
     let consortium = Consortium::active(1);
@@ -179,7 +180,8 @@ fn ambiguous_proposals_are_refused() {
     }
 }
 
-/// Existing ledgers contain fractions that JavaScript rounds. These proposals stay valid; new ones are refused.
+/// Existing ledgers contain fractions that JavaScript rounds. Those proposals must remain valid, while new proposals
+/// with such fractions are rejected.
 #[test]
 fn inexact_fractions_are_refused_on_submission() {
     let consortium = Consortium::active(1);
@@ -212,7 +214,7 @@ fn requests_are_not_replayed() {
 
 #[test]
 fn scripts_get_ccfs_arguments() {
-    // `resolve` is also told how far the wait of the decision is.
+    // In addition to CCF's arguments, `resolve` receives the progress of the decision's waiting period.
     let mut consortium = Consortium::active(1);
     let engine = Closures::unanimous();
     let id = propose(&mut consortium, &engine);

@@ -107,7 +107,7 @@ fn apply_cannot_damage_essential_records() {
     }
 }
 
-/// Each start of the service issues shares, so a proposal must not make that impossible.
+/// The service issues recovery shares at every start, so a proposal must not make issuing them impossible.
 #[test]
 fn apply_cannot_make_the_service_unrecoverable() {
     let changes = [
@@ -226,7 +226,7 @@ fn d41_the_budget_is_shared_fairly_by_ballots_and_resolve() {
     let mut consortium = Consortium::active(4);
     let engine = Closures::unanimous().with("later", |_, _| value(json!(true)));
     let id = propose(&mut consortium, &engine);
-    // Two earlier ballots become endless loops; their order does not matter.
+    // Turn two previously submitted ballots into infinite loops. Their order does not matter.
     let mut tx = consortium.tx();
     let mut info = stored_info(&consortium, &id);
     for member in &consortium.by_id()[..2] {

@@ -1,4 +1,4 @@
-//! The index contains exactly the open proposals after any sequence of operations.
+//! Tests that the index contains exactly the open proposals after any sequence of operations.
 
 use std::{collections::BTreeSet, time::Instant};
 
@@ -24,7 +24,8 @@ fn open(consortium: &Consortium) -> BTreeSet<String> {
     open.map(|(id, _)| String::from_utf8(id.to_vec()).unwrap()).collect()
 }
 
-/// Returns the writes of `set_constitution`, which drops all other open proposals. Finds them without the index.
+/// Returns the writes with which `set_constitution` drops all other open proposals. The open proposals are found
+/// without using the index.
 fn drop_others(id: &str, tables: &mut dyn sandbox::Tables) -> Vec<TableWrite> {
     let write = |(key, record): (Vec<u8>, Vec<u8>)| {
         let mut info: ProposalInfo = serde_json::from_slice(&record).unwrap();
@@ -49,7 +50,7 @@ fn record_write(key: &[u8], record: Option<&str>) -> TableWrite {
     }
 }
 
-/// Returns a constitution for proposals whose text determines their result.
+/// Returns a mock constitution in which keywords in a proposal's text determine the outcome.
 fn constitution() -> Closures {
     let says = |call: &sandbox::Call, word: &str| call.arguments[0].as_str().unwrap().contains(word);
     Closures::unanimous()
@@ -129,7 +130,7 @@ fn chosen<'a>(proposal: &prop::sample::Index, ids: &'a [String]) -> &'a str {
     proposal.get::<String>(ids)
 }
 
-/// Executes a step. Refused steps change nothing.
+/// Executes one test step. A rejected step leaves the state unchanged.
 fn take(consortium: &mut Consortium, engine: &Closures, number: usize, step: &Step, ids: &mut Vec<String>) {
     match step {
         Step::Create { text } => {
@@ -194,7 +195,7 @@ proptest! {
     }
 }
 
-/// Applies a proposal that writes the record of another one, which is open or rejected.
+/// Applies a proposal that overwrites or removes the record of another proposal, which is either open or rejected.
 fn apply_writes(is_open: bool, record: Option<&'static str>) -> (Consortium, String, Value) {
     let mut consortium = Consortium::active(1);
     let engine = Closures::unanimous().with("apply", move |call, tables| {
@@ -272,7 +273,7 @@ fn index_entries_are_ccf_sets() {
     );
 }
 
-/// Members write the texts of proposals, so an id may be spelled with escapes.
+/// Members write the proposal JSON themselves, so an ID may contain escape sequences.
 #[test]
 fn open_proposals_are_found_by_their_subject() {
     let mut consortium = Consortium::active(3);
@@ -298,7 +299,7 @@ fn open_proposals_are_found_by_their_subject() {
     ] {
         tx.put(tables::PROPOSALS, id, text);
         tx.put(tables::PROPOSALS_INFO, id, record(state));
-        // The index may name proposals that were resolved since.
+        // The index may still list proposals that have since been resolved.
         tx.put(OPEN_PROPOSALS, id, UNIT_KEY.to_vec());
     }
     consortium.commit(tx);
@@ -307,7 +308,7 @@ fn open_proposals_are_found_by_their_subject() {
     assert_eq!(about("set_contract/contractId/x"), [""; 0]);
     assert_eq!(about("set_contract/documentId/trial"), [""; 0]);
     assert_eq!(about("set_contract"), [""; 0]);
-    // Subjects are kept with the text that names them.
+    // Cached subjects are tied to the proposal text, so changing the text must invalidate them.
     let mut tx = consortium.tx();
     tx.put(tables::PROPOSALS, "plain", action("x"));
     consortium.commit(tx);
@@ -316,7 +317,8 @@ fn open_proposals_are_found_by_their_subject() {
     assert_eq!(about("set_contract/contractId/x"), ["plain"]);
 }
 
-/// Members can use their whole quota for texts with escapes, which can name any subject.
+/// Members can fill their whole quota with proposals that contain escape sequences, and such a proposal could refer to
+/// any subject.
 #[test]
 fn long_open_proposals_are_not_parsed_for_each_decision() {
     let mut consortium = Consortium::active(1);

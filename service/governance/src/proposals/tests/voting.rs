@@ -19,7 +19,7 @@ fn d06_a_repeated_ballot_resolves_again() {
     );
 }
 
-/// Every reader of the ledger can repeat a ballot, even with a large unsigned header.
+/// Anyone who can read the ledger can replay a ballot, and can add a large unsigned header to it.
 #[test]
 fn a_repeated_ballot_writes_nothing() {
     let mut consortium = Consortium::active(2);
@@ -39,7 +39,7 @@ fn a_repeated_ballot_writes_nothing() {
     assert!(tx.is_read_only(), "{:?}", tx.writes());
 }
 
-/// A decision of many members would otherwise run as many programs that return a constant.
+/// Without this shortcut, deciding a proposal would run one script per member only to obtain a constant.
 #[test]
 fn the_ballots_that_all_clients_send_are_counted_without_running_them() {
     for (ballot, state) in [(ballots::ACCEPT, "Accepted"), (ballots::REJECT, "Rejected")] {
@@ -215,7 +215,6 @@ fn d20_activating_a_member_resolves_waiting_proposals() {
     assert!(open_ids(&mut consortium.tx()).unwrap().is_empty());
 }
 
-/// Each decision records the signed request that led to it.
 #[test]
 fn d39_a_decision_is_recorded_with_its_request() {
     let mut consortium = Consortium::active(2);

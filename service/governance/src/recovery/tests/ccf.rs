@@ -1,4 +1,4 @@
-//! Recoveries that CCF recorded, repeated with this implementation.
+//! Replays recoveries recorded by CCF and compares this implementation's records with CCF's.
 
 use std::{fs, path::PathBuf};
 
@@ -14,7 +14,8 @@ use ledger::{
 
 use super::*;
 
-/// A ledger of a CCF service that was recovered at 29, opened by vote at 52 and with shares at 60.
+/// Returns the directory of a CCF ledger whose service was recovered at seqno 29, voted open at 52 and opened with
+/// shares at 60.
 fn folder() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/ccf-ledgers/expired_service")
 }
@@ -33,7 +34,7 @@ fn ledger() -> Vec<(TxId, WriteSet)> {
     all
 }
 
-/// Returns a transaction on the state before `seqno`, and the writes that CCF recorded there.
+/// Returns a transaction on the state just before `seqno`, and the writes that CCF recorded at `seqno`.
 fn before(ledger: &[(TxId, WriteSet)], seqno: usize) -> (Tx, &WriteSet) {
     let mut state = State::default();
     ledger[..seqno - 1]
@@ -42,7 +43,7 @@ fn before(ledger: &[(TxId, WriteSet)], seqno: usize) -> (Tx, &WriteSet) {
     (Tx::new(state), &ledger[seqno - 1].1)
 }
 
-/// Compares the record of a single-value table.
+/// Asserts that `tx` writes the same value to a single-value table as CCF recorded.
 fn assert_same(tx: &Tx, recorded: &WriteSet, table: &str) {
     let text = |writes: &WriteSet| {
         writes
@@ -55,7 +56,7 @@ fn assert_same(tx: &Tx, recorded: &WriteSet, table: &str) {
     assert_eq!(text(tx.writes()), recorded, "{table}");
 }
 
-/// Returns a member's share, decrypted with the key that is stored beside the ledger.
+/// Decrypts a member's recovery share with the private key stored next to the test ledger.
 fn decrypted(id: &str, sealed: &str) -> Zeroizing<Vec<u8>> {
     let read = |name: String| fs::read_to_string(folder().join("keys").join(name)).unwrap();
     let mut members = 0..3;
@@ -71,7 +72,7 @@ fn decrypted(id: &str, sealed: &str) -> Zeroizing<Vec<u8>> {
     rsa_oaep_decrypt(&read(format!("member{index}_enc_privk.pem")), &sealed).unwrap()
 }
 
-/// Returns the ledger secrets that the shares as of `seqno` give.
+/// Recovers the ledger secrets from the shares that were current at `seqno`.
 fn secrets(ledger: &[(TxId, WriteSet)], seqno: usize) -> LedgerSecrets {
     let (mut tx, _) = before(ledger, seqno + 1);
     let issued = RecoveryShares::from_json(&tx.get(tables::RECOVERY_SHARES, &UNIT_KEY).unwrap()).unwrap();
@@ -119,7 +120,7 @@ fn the_vote_has_the_records_of_ccf() {
     assert_same(&tx, recorded, tables::SERVICE_INFO);
 }
 
-/// The shares themselves are of CCF 2, which had another format; it is the encryption that is compared.
+/// The recorded shares come from CCF 2, which used a different share format, so only the encryption is compared.
 #[test]
 fn submitted_shares_are_encrypted_as_in_ccf() {
     let ledger = ledger();

@@ -7,7 +7,7 @@ use crate::{
     state_digests::{self, acknowledge},
 };
 
-/// Opens the recovered service with the shares of the first two members.
+/// Submits the first two members' recovery shares and returns the recovered ledger secret.
 fn submit_two(consortium: &mut Consortium, created: TxId) -> AesKey {
     let ids: Vec<String> = consortium.by_id().iter().map(|member| member.id.clone()).collect();
     let mut secret = None;
@@ -35,7 +35,7 @@ fn a_service_is_recovered_twice_with_shares_and_both_identities() {
     assert_eq!(endorsement["endorsement_epoch_end"], last.as_str());
     let first_record = consortium.state.get(HISTORICAL, &UNIT_KEY).unwrap().clone();
 
-    // The second recovery rests on the new shares and the new secret.
+    // The second recovery depends on the shares and the secret issued by the first.
     sign(&mut consortium, created.view);
     let third = identity("CN=Third");
     let again = recover(&mut consortium, &third);
@@ -302,7 +302,7 @@ fn a_recovering_service_issues_no_shares_and_keeps_their_holders_and_threshold()
             r#"{"recent_cose_proposals_window_size":9,"recovery_threshold":2}"#,
         );
         assert_eq!(check_threshold(&mut tx), Ok(()));
-        // Without two holders the end of the recovery could not issue shares.
+        // With fewer than two share holders, completing the recovery could not issue new shares.
         for member in &consortium.by_id()[..2] {
             tx.remove(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, member.id.clone());
         }

@@ -3,7 +3,7 @@ use ledger::shares::Share;
 use super::*;
 use crate::testing::body;
 
-/// Rehearses as a member, with the proof of a share.
+/// Runs a recovery drill as `member`, using the proof derived from `share`.
 fn rehearse_with(consortium: &Consortium, member: &str, share: &[u8]) -> (Tx, Result<Output, ApiError>) {
     let proof = hex::encode(Share::from_bytes(share).unwrap().proof());
     let signed = Signed {

@@ -11,7 +11,7 @@ fn proposal(previous: &str, next: &str) -> String {
     json!({ "actions": [{ "name": "transition_service_to_open", "args": args }] }).to_string()
 }
 
-/// Proposes as member 0, and votes as member 1. Returns the id of the proposal.
+/// Submits a proposal as member 0 and a ballot as member 1. Returns the proposal ID.
 fn propose_and_vote(consortium: &mut Consortium, text: &str, created_at: i64) -> String {
     let engine = Closures::unanimous();
     let view = consortium.state.tx_id().view;

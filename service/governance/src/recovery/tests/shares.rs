@@ -37,7 +37,7 @@ fn ids(consortium: &Consortium) -> [String; 3] {
     ids.try_into().unwrap()
 }
 
-/// Returns status and code of a refusal.
+/// Submits a share that must be rejected, and returns the error's status, code and message.
 fn refusal(consortium: &Consortium, created: TxId, member: &str, share: &[u8]) -> (u16, &'static str, String) {
     let (tx, submitted) = submit(consortium, created, member, share);
     assert!(tx.is_read_only());
@@ -45,7 +45,7 @@ fn refusal(consortium: &Consortium, created: TxId, member: &str, share: &[u8]) -
     (error.status, error.code, error.message)
 }
 
-/// Removes the digests, as if an earlier version had issued the shares.
+/// Removes the share digests, as if an older version of cgs had issued the shares.
 fn without_digests(consortium: &mut Consortium, created: TxId) {
     let mut tx = consortium.tx();
     tx.remove(SHARE_DIGESTS, UNIT_KEY.to_vec());
@@ -180,7 +180,7 @@ fn wrong_shares_without_digests_are_found_at_the_threshold_and_all_removed() {
 
 #[test]
 fn digests_of_other_shares_are_ignored() {
-    // An earlier version of the program has issued shares since, without digests.
+    // Simulate an older version of cgs reissuing the shares without updating the digests.
     let (mut consortium, created) = waiting();
     let mut tx = consortium.tx();
     let stored = tx.get(tables::RECOVERY_SHARES, &UNIT_KEY).unwrap();
@@ -235,7 +235,8 @@ fn the_share_of_an_owner_is_enough() {
         (&answer["fullKeySubmitted"], submitted.ledger_secret.as_ref()),
         (&json!(true), Some(ledger_secret().key()))
     );
-    // Without its digest a changed share is known to be wrong as well, since it needs no other.
+    // A corrupted owner share is detected immediately even without its digest, because it is not combined with other
+    // shares.
     let mut wrong = share;
     wrong[9] ^= 1;
     without_digests(&mut consortium, created);
