@@ -1,4 +1,4 @@
-//! The HTTP API: finds the route of a request, authenticates the caller and dispatches to the handler.
+//! The HTTP API: routes each request, authenticates the caller and dispatches to the handler.
 
 pub mod actor;
 pub mod authn;

@@ -1,7 +1,7 @@
-//! The clock of the host, who can set it: data protection must not depend on it.
+//! Wall-clock time. The host can set the clock, so data protection must not depend on it.
 //!
-//! A machine whose clock is wrong must not spoil what the service writes for all nodes. So a node whose clock differs from those of
-//! most others goes by theirs ([`correction`]).
+//! A machine with a wrong clock must not corrupt what the service writes for all nodes. A node whose clock disagrees
+//! with the majority therefore adopts the majority's time ([`correction`]).
 
 use std::{
     sync::{
@@ -14,25 +14,25 @@ use std::{
 use application::uptime::Uptime;
 use nix::time::{ClockId, clock_gettime};
 
-/// Seconds by which the clocks of two machines may differ before one of them counts as wrong.
+/// Maximum difference in seconds between two machines' clocks before one of them is considered wrong.
 const TOLERANCE: i64 = 5 * 60;
 
-/// Seconds by which the clock of this machine is corrected: that of most other nodes is later.
+/// Offset in seconds that is added to this machine's clock. It is positive if the majority of nodes are ahead.
 static CORRECTION: AtomicI64 = AtomicI64::new(0);
 
-/// Returns the seconds since 1970.
+/// Returns the corrected Unix time in seconds.
 pub(crate) fn now() -> i64 {
     of_host().saturating_add(CORRECTION.load(Relaxed))
 }
 
-/// Returns the milliseconds since 1970.
+/// Returns the corrected Unix time in milliseconds.
 pub(crate) fn now_millis() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let own = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
     own.saturating_add_signed(CORRECTION.load(Relaxed).saturating_mul(1000))
 }
 
-/// Returns the time since this machine was started, by a clock that nobody sets.
+/// Returns the time since this machine booted, measured by a clock that cannot be set.
 pub(crate) fn uptime() -> Uptime {
     let since_start = clock_gettime(ClockId::CLOCK_BOOTTIME).map_or(0, |time| time.tv_sec());
     Uptime {
@@ -41,32 +41,36 @@ pub(crate) fn uptime() -> Uptime {
     }
 }
 
-/// Identifies the start of this machine: a digest, since the id itself tells programs apart that share a machine.
+/// Identifies this machine's current boot. The boot ID is hashed, because the raw ID would reveal which programs share
+/// a machine.
 static START: LazyLock<String> = LazyLock::new(|| {
     let id = std::fs::read("/proc/sys/kernel/random/boot_id").ok();
     let id = id.unwrap_or_else(|| crypto::random_bytes::<16>().unwrap_or_default().to_vec());
     hex::encode(crypto::sha256(&id).first_chunk::<8>().copied().unwrap_or_default())
 });
 
-/// Returns the seconds since 1970 by the clock of this machine alone.
+/// Returns the Unix time in seconds according to this machine's clock, without correction.
 pub(crate) fn of_host() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
 }
 
-/// Returns the seconds by which the clock of this machine is corrected.
+/// Returns the offset in seconds that is currently applied to this machine's clock.
 pub(crate) fn corrected_by() -> i64 {
     CORRECTION.load(Relaxed)
 }
 
-/// Sets the seconds by which the clock of this machine is corrected. Returns whether that is another correction than before.
+/// Sets the offset in seconds that is applied to this machine's clock. Returns whether the correction was switched on
+/// or off, or changed by more than `TOLERANCE`.
 pub(crate) fn correct(seconds: i64) -> bool {
     let before = CORRECTION.swap(seconds, Relaxed);
     (before - seconds).abs() > TOLERANCE || (before == 0) != (seconds == 0)
 }
 
-/// Returns the correction of a clock, in seconds: 0 if it agrees with most of the `nodes`, this one included; `None` if no majority
-/// agrees. `others` are the clocks of those that answer.
+/// Computes the offset in seconds that brings the clock reading `own` into line with the majority.
+///
+/// `others` holds the readings of the nodes that responded, and `nodes` is the cluster size including this node.
+/// Returns 0 if `own` already agrees with a majority, or `None` if no majority agrees on a time.
 pub(crate) fn correction(own: i64, others: &[i64], nodes: usize) -> Option<i64> {
     let mut clocks: Vec<i64> = others.iter().copied().chain([own]).collect();
     clocks.sort_unstable();

@@ -1,5 +1,5 @@
-//! The node as one of several: connections to the others, which of them is the primary and gets the requests that need it, and
-//! the raft group, which follows the ledger.
+//! Clustering: connections to other nodes, forwarding of requests to the primary, and keeping the Raft group in line
+//! with the nodes recorded in the ledger.
 
 pub(crate) mod clocks;
 pub(crate) mod directory;

@@ -1,19 +1,19 @@
-//! The configuration of a node: CCF's JSON (its node configuration), and the settings that CCF does not have:
+//! Node configuration. The format is CCF's JSON node configuration, extended with these settings:
 //!
-//! | setting | meaning |
+//! | Setting | Meaning |
 //! |---|---|
-//! | `node_state.directory` | sealed keys, the raft log and everything else beside the ledger; default `<ledger directory>.state` |
-//! | `network.other_nodes` | addresses at which other nodes answer now, if all machines have moved |
-//! | `admin.bind_address` | address of the admin listener with `/metrics`, over plain HTTP; no listener by default |
-//! | `clean_rooms.releases_per_second` | rate limit of releases of one contract to one piece of evidence; default 100 |
-//! | `attestation.snp_agent_url` | agent that obtains attestation reports; by default the kernel is asked |
-//! | `attestation.tdx_collateral_url` | where the node gets Intel's collateral for pods on Intel TDX |
-//! | `attestation.insecure_evidence_file` | recorded evidence with its published key, for tests |
-//! | `command.start.resume` | `auto`, `witnessed` or `recovery`: how the service restarts |
+//! | `node_state.directory` | Directory for sealed keys, the Raft log and all other state except the ledger. Defaults to `<ledger directory>.state`. |
+//! | `network.other_nodes` | Current addresses of the other nodes, for when all machines have moved. |
+//! | `admin.bind_address` | Address of the admin listener, which serves `/metrics` over plain HTTP. Disabled by default. |
+//! | `clean_rooms.releases_per_second` | Rate limit for key releases per contract and piece of evidence. Defaults to 100. |
+//! | `attestation.snp_agent_url` | URL of an agent that obtains attestation reports. By default, reports come from the kernel. |
+//! | `attestation.tdx_collateral_url` | URL from which the node fetches Intel collateral for pods on Intel TDX. |
+//! | `attestation.insecure_evidence_file` | Recorded evidence with its published key, for tests. |
+//! | `command.start.resume` | How the service resumes after a restart: `auto`, `witnessed` or `recovery`. |
 //!
-//! Unknown settings are errors, and so are settings of CCF that ask for something this service does not do; tuning
-//! without a counterpart is accepted with a warning (see [`values`]). Relative paths start at the working
-//! directory, as in CCF.
+//! Unknown settings are errors, as are CCF settings that request behaviour that cgs does not implement. CCF tuning
+//! settings without an equivalent are accepted with a warning (see [`values`]). Relative paths are resolved against the
+//! working directory, as in CCF.
 
 mod command;
 mod network;
@@ -50,33 +50,30 @@ use values::{address, file, integer, interval, optional_file, optional_integer, 
 pub use snapshots::Snapshots;
 pub use units::Size;
 
-/// An error in a configuration.
+/// An error in reading or validating a node configuration.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
     /// The configuration file cannot be read.
     #[error("{file}: {why}")]
     Read {
-        /// The file.
         file: PathBuf,
-        /// The reason.
         why: io::Error,
     },
-    /// The configuration is not JSON.
+    /// The configuration is not valid JSON.
     #[error("the configuration is not valid JSON: {0}")]
     Json(#[from] serde_json::Error),
     /// A setting is invalid or missing.
     #[error("{field} {why}")]
     Field {
-        /// The full name of the setting.
+        /// The setting's full dotted path.
         field: String,
-        /// The reason.
         why: String,
     },
-    /// A setting does not exist.
+    /// The configuration contains an unknown setting.
     #[error("{field} is not a known setting. Remove it or correct its name")]
     Unknown {
-        /// The full name of the setting.
+        /// The setting's full dotted path.
         field: String,
     },
 }
@@ -90,66 +87,61 @@ impl ConfigError {
     }
 }
 
-/// The configuration of a node.
+/// A node's validated configuration.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Config {
-    /// The file that it was read from.
+    /// The file from which the configuration was loaded, if any.
     pub file: Option<PathBuf>,
-    /// Whether to create a new service despite traces of an earlier one: `--new-service`, which is not a setting.
+    /// Whether to create a new service even if traces of a previous service exist. Set by the `--new-service` flag, not
+    /// by the configuration file.
     pub new_service: bool,
-    /// The interfaces.
     pub network: Network,
-    /// The type of start.
+    /// Whether the node starts, joins or recovers a service.
     pub command: Command,
-    /// The node certificate.
     pub node_certificate: NodeCertificate,
     /// The source of attestation evidence.
     pub attestation: Attestation,
-    /// The ledger.
     pub ledger: Ledger,
-    /// The snapshots.
     pub snapshots: Snapshots,
-    /// The number of snapshots that are kept (`files_cleanup.max_snapshots`); `None` keeps all.
+    /// Number of snapshots to retain (`files_cleanup.max_snapshots`), or `None` to retain all.
     pub max_snapshots: Option<NonZeroUsize>,
-    /// The directory of sealed keys, the raft log and everything else beside the ledger (D35).
+    /// Directory for sealed keys, the Raft log and all other state except the ledger (D35).
     pub state_directory: PathBuf,
     /// The address of the admin listener (`host:port`), if one is configured.
     pub admin_address: Option<String>,
     /// Files that the node writes for other programs.
     pub output_files: OutputFiles,
-    /// The format of log lines.
     pub log_format: LogFormat,
     /// The interval between refreshes of token issuer keys (`jwt.key_refresh_interval`).
     pub jwt_key_refresh_interval: Duration,
-    /// The rate limit of releases of one contract to one piece of evidence; bursts may have ten times as many (D33).
+    /// Rate limit for key releases per contract and piece of evidence. Bursts of up to ten times this number are
+    /// allowed (D33).
     pub releases_per_second: u32,
-    /// How long a session may be idle.
+    /// Time after which an idle client connection is closed.
     pub idle_connection_timeout: Duration,
-    /// The number of threads for requests; 0 for one per processor.
+    /// Number of threads that handle requests, or 0 for one per CPU.
     pub worker_threads: usize,
     /// Whether the first SIGTERM only announces the shutdown (`stop_notice`).
     pub ignore_first_sigterm: bool,
-    /// Initial node data, JSON.
+    /// JSON file with the initial node data.
     pub node_data_json_file: Option<PathBuf>,
-    /// Initial service data, JSON.
+    /// JSON file with the initial service data.
     pub service_data_json_file: Option<PathBuf>,
-    /// Settings without effect, to be logged at start.
+    /// Warnings about settings that have no effect, to be logged at startup.
     pub warnings: Vec<String>,
 }
 
-/// `node_certificate`
+/// The `node_certificate` section of the configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct NodeCertificate {
-    /// The subject.
     pub subject_name: String,
     /// Subject alternative names like `iPAddress:127.0.0.1` and `dNSName:localhost`.
     #[serde(deserialize_with = "alternative_names")]
     pub subject_alt_names: Vec<String>,
-    /// The curve of the node's key.
+    /// The elliptic curve of the node's key.
     #[serde(rename = "curve_id", deserialize_with = "CurveId::deserialize")]
     pub curve: Curve,
-    /// Validity, in days.
     #[serde(deserialize_with = "integer::<_, _, 1, 3650>")]
     pub initial_validity_days: u32,
 }
@@ -165,26 +157,26 @@ impl Default for NodeCertificate {
     }
 }
 
-/// `attestation`: evidence of SEV-SNP.
+/// The `attestation` section of the configuration, which specifies where the node gets its SEV-SNP evidence.
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub struct Attestation {
-    /// Servers of VCEK certificate chains.
+    /// Servers from which to fetch the VCEK certificate chain.
     pub snp_endorsements_servers: Vec<EndorsementsServer>,
-    /// The security policy, whose digest is the host data.
+    /// File with the security policy, whose digest is the host data.
     #[serde(deserialize_with = "optional_file")]
     pub snp_security_policy_file: Option<PathBuf>,
-    /// Endorsements of the utility VM.
+    /// File with the utility VM (UVM) endorsements.
     #[serde(deserialize_with = "optional_file")]
     pub snp_uvm_endorsements_file: Option<PathBuf>,
-    /// Certificate chain of the processor.
+    /// File with the VCEK certificate chain.
     #[serde(deserialize_with = "optional_file")]
     pub snp_endorsements_file: Option<PathBuf>,
-    /// URL of an agent that obtains attestation reports, without a path.
+    /// Base URL, without a path, of an agent that obtains attestation reports.
     pub snp_agent_url: Option<String>,
-    /// URL of Intel's service for collateral, or of a cache of it (PCCS).
+    /// URL of Intel's TDX collateral service, or of a cache for it (PCCS).
     pub tdx_collateral_url: Option<String>,
-    /// Recorded evidence whose private key is published with it. It proves nothing.
+    /// File with recorded evidence and its published private key. Such evidence proves nothing.
     #[serde(deserialize_with = "optional_file")]
     pub insecure_evidence_file: Option<PathBuf>,
 }
@@ -193,18 +185,18 @@ pub struct Attestation {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct EndorsementsServer {
-    /// `Azure`, `AMD` or `THIM`.
+    /// The server type: `Azure`, `AMD` or `THIM`.
     #[serde(rename = "type")]
     pub kind: String,
-    /// `host:port`; the public server of its kind by default.
+    /// The server's `host:port`. Defaults to the public server for its type.
     pub url: Option<String>,
-    /// Retries of a request without a response.
+    /// Number of times to retry a request that gets no response.
     #[serde(rename = "max_retries_count", deserialize_with = "integer::<_, _, 0, 1000>")]
     pub retries: u32,
 }
 
 impl Default for EndorsementsServer {
-    /// CCF's defaults.
+    /// Returns the same defaults as CCF.
     fn default() -> Self {
         Self {
             kind: "Azure".into(),
@@ -214,14 +206,14 @@ impl Default for EndorsementsServer {
     }
 }
 
-/// `ledger`
+/// The `ledger` section of the configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Ledger {
-    /// The directory of the chunk files; nothing else may be stored there.
+    /// Directory for the ledger chunk files. Nothing else may be stored there.
     #[serde(deserialize_with = "file")]
     pub directory: PathBuf,
-    /// The size from which a chunk ends at the next signature.
+    /// Size threshold after which a ledger chunk is closed at the next signature.
     #[serde(deserialize_with = "size::<_, { 1 << 30 }>")]
     pub chunk_size: Size,
 }
@@ -238,20 +230,20 @@ impl Default for Ledger {
     }
 }
 
-/// `output_files`: files without a name are not written.
+/// The `output_files` section of the configuration. A file is written only if it has a path.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct OutputFiles {
-    /// The node's self-signed certificate, PEM.
+    /// Receives the node's self-signed certificate in PEM format.
     #[serde(deserialize_with = "file")]
     pub node_certificate_file: PathBuf,
-    /// The process id.
+    /// Receives the process ID.
     #[serde(deserialize_with = "optional_file")]
     pub pid_file: Option<PathBuf>,
-    /// The node-to-node address.
+    /// Receives the node-to-node address.
     #[serde(deserialize_with = "optional_file")]
     pub node_to_node_address_file: Option<PathBuf>,
-    /// JSON: the bound address of each RPC interface, by name.
+    /// Receives a JSON object that maps each RPC interface name to its bound address.
     #[serde(deserialize_with = "optional_file")]
     pub rpc_addresses_file: Option<PathBuf>,
 }
@@ -267,21 +259,21 @@ impl Default for OutputFiles {
     }
 }
 
-/// `logging.format`
+/// The `logging.format` setting.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 pub enum LogFormat {
     /// Human-readable lines.
     #[default]
     Text,
-    /// A JSON object per line.
+    /// One JSON object per line.
     Json,
 }
 
 impl Config {
-    /// Reads a configuration file.
+    /// Loads and validates a configuration file.
     ///
     /// # Errors
-    /// [`ConfigError`], which names the file or the setting.
+    /// Returns a [`ConfigError`] that identifies the file or the offending setting.
     pub fn load(file: &Path) -> Result<Self, ConfigError> {
         let text = read_text(file).map_err(|why| ConfigError::Read {
             file: file.to_owned(),
@@ -293,10 +285,10 @@ impl Config {
         })
     }
 
-    /// Reads a configuration from its text.
+    /// Parses and validates a configuration from a JSON string.
     ///
     /// # Errors
-    /// [`ConfigError`], which names the setting.
+    /// Returns a [`ConfigError`] that identifies the offending setting.
     pub fn parse(text: &str) -> Result<Self, ConfigError> {
         let value = handler::from_unique_json(text.as_bytes())?;
         let (file, warnings) = setting::read::<ConfigFile>(&value)?;
@@ -304,7 +296,7 @@ impl Config {
     }
 }
 
-/// The configuration as it is written in the file.
+/// The raw configuration file, before defaults and cross-checks are applied.
 #[derive(Deserialize)]
 struct ConfigFile {
     network: NetworkSection,
@@ -340,7 +332,7 @@ struct ConfigFile {
     node_data_json_file: Option<PathBuf>,
     #[serde(default, deserialize_with = "optional_file")]
     service_data_json_file: Option<PathBuf>,
-    /// Sections of which every setting is [`values`].
+    /// CCF sections that contain only ignored or rejected settings (see [`values`]).
     #[serde(default, rename = "ledger_signatures")]
     _ledger_signatures: Unsupported,
     #[serde(default, rename = "consensus")]
@@ -408,14 +400,14 @@ impl Default for CleanRooms {
     }
 }
 
-/// CCF's default.
+/// Returns CCF's default idle connection timeout.
 fn idle_timeout() -> Duration {
     Duration::from_secs(60)
 }
 
 impl ConfigFile {
-    /// Fills in defaults that depend on other settings, and checks settings against each other. `warnings` are about members
-    /// that match no setting.
+    /// Fills in defaults that depend on other settings, and checks the settings against each other. `warnings` holds
+    /// the warnings already collected for ignored fields.
     fn resolve(self, mut warnings: Vec<String>) -> Result<Config, ConfigError> {
         let ledger = self.ledger;
         let state_directory = self.node_state.directory.unwrap_or_else(|| {
@@ -460,7 +452,7 @@ impl ConfigFile {
     }
 }
 
-/// Whether a path is that of a directory, or lies below it.
+/// Returns whether `path` is `directory` or is inside it.
 fn lies_in(path: &Path, directory: &Path) -> bool {
     let plain = |path: &Path| {
         path.components()
@@ -470,7 +462,7 @@ fn lies_in(path: &Path, directory: &Path) -> bool {
     plain(path).starts_with(plain(directory))
 }
 
-/// The curves of node keys, by CCF's names.
+/// The elliptic curves for node keys, under the names that CCF uses.
 #[derive(Deserialize)]
 #[serde(remote = "Curve")]
 enum CurveId {
@@ -480,7 +472,7 @@ enum CurveId {
     P256,
 }
 
-/// Subject alternative names like `iPAddress:127.0.0.1` and `dNSName:localhost`.
+/// Deserialises subject alternative names such as `iPAddress:127.0.0.1` and `dNSName:localhost`.
 fn alternative_names<'de, D: Deserializer<'de>>(value: D) -> Result<Vec<String>, D::Error> {
     Vec::<AlternativeName>::deserialize(value)
         .map(|names| names.into_iter().map(|AlternativeName(name)| name).collect())
@@ -505,15 +497,15 @@ impl TryFrom<String> for AlternativeName {
 
 // Text files and relative paths.
 
-/// Maximum size of the configuration and of the files that it names, in bytes.
+/// Maximum size in bytes of the configuration file and of each file that it refers to.
 const MAX_FILE_BYTES: u64 = 8 << 20;
 
-/// Reads a text file in any encoding that editors write. Files over [`MAX_FILE_BYTES`] are an error.
+/// Reads a text file in any encoding that editors commonly write. Fails if the file is larger than [`MAX_FILE_BYTES`].
 pub(crate) fn read_text(file: &Path) -> io::Result<String> {
     strict_input::text::read(File::open(file)?, MAX_FILE_BYTES)
 }
 
-/// Returns a remark that names the working directory, for messages about a relative path.
+/// Returns a note that states the working directory, to append to error messages about a relative path.
 pub(crate) fn working_directory() -> String {
     let here = std::env::current_dir().map(|here| here.display().to_string());
     here.map(|here| format!(" (relative paths are resolved against the working directory, {here})"))

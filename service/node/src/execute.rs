@@ -1,4 +1,4 @@
-//! Runs handlers in transactions, and answers once these are committed.
+//! Runs handlers in transactions and responds once the transactions are committed.
 
 pub(crate) mod admission;
 pub(crate) mod attested;

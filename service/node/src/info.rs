@@ -1,4 +1,4 @@
-//! The identity of a node and its attestation.
+//! A node's identity and attestation evidence.
 
 use std::sync::{Arc, atomic::AtomicBool};
 
@@ -13,32 +13,33 @@ use crate::{
     startup::join::protocol::QuoteInfo,
 };
 
-/// The measurement that nodes on the virtual platform claim (CCF).
+/// The measurement that nodes on the virtual platform report, as in CCF.
 pub const VIRTUAL_MEASUREMENT: &str = "Insecure hard-coded virtual measurement v1";
-/// The host data that nodes on the virtual platform claim: SHA-256 of the empty string, since no policy is enforced.
+/// The host data that nodes on the virtual platform report. It is the SHA-256 hash of the empty string, because no
+/// policy is enforced.
 pub const VIRTUAL_HOST_DATA: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 
-/// The attestation of a node, as CCF's endpoints return it.
+/// A node's attestation evidence, in the form that CCF's endpoints return.
 #[derive(Debug, Clone)]
 pub struct Quote {
-    /// `Insecure_Virtual` or `AMD_SEV_SNP_v1`.
+    /// The evidence format: `Insecure_Virtual` or `AMD_SEV_SNP_v1`.
     pub format: &'static str,
-    /// The evidence: an attestation report.
+    /// The raw attestation report.
     pub raw: Vec<u8>,
-    /// The certificate chain that endorses the evidence; empty on `virtual`.
+    /// The certificate chain that endorses the evidence. Empty on the virtual platform.
     pub endorsements: Vec<u8>,
     /// The endorsement of the container's utility VM (`COSE_Sign1`).
     pub uvm_endorsements: Option<Vec<u8>>,
-    /// The TCB version of the endorsements, in hexadecimal.
+    /// The hex-encoded TCB version that the endorsements cover.
     pub endorsed_tcb: Option<String>,
-    /// The launch measurement, in hexadecimal.
+    /// The hex-encoded launch measurement.
     pub measurement: String,
-    /// Whether the private key that the evidence binds is published.
+    /// Whether this is recorded test evidence, which binds a key whose private half is published.
     pub is_canned: bool,
 }
 
 impl Quote {
-    /// The quote of a node without hardware protection, which proves nothing.
+    /// Creates the quote for a node without a TEE. Such a quote proves nothing.
     #[must_use]
     pub fn of_virtual(node: &PublicKey) -> Self {
         let evidence = json!({
@@ -57,7 +58,7 @@ impl Quote {
         }
     }
 
-    /// Returns the `quote_info` member of the node's record in `nodes.info`.
+    /// Returns the `quote_info` field of the node's record in `nodes.info`.
     pub(crate) fn record(&self) -> QuoteInfo {
         let text = |bytes: &Vec<u8>| BASE64_STANDARD.encode(bytes);
         QuoteInfo {
@@ -70,28 +71,26 @@ impl Quote {
     }
 }
 
-/// Describes this node.
+/// This node's identity, configuration and attestation evidence.
 #[derive(Debug, Clone)]
 pub struct NodeInfo {
-    /// SHA-256 of the node's public key, in hexadecimal.
+    /// The hex-encoded SHA-256 hash of the node's public key.
     pub node_id: String,
-    /// The current certificates of the service and the node.
+    /// The current service and node certificates.
     pub certificates: Arc<Certificates>,
-    /// The node's attestation.
     pub quote: Quote,
     /// How the service resumes after a restart, as configured when it was created (D31).
     pub resume: ResumeMode,
-    /// SHA-256 of the running binary, in hexadecimal.
+    /// The hex-encoded SHA-256 hash of the running binary.
     pub build_digest: String,
-    /// The last seqno when the node started; 0 for a new service.
+    /// The last seqno in the ledger when the node started, or 0 for a new service.
     pub startup_seqno: u64,
-    /// The configuration that the node was started with.
     pub config: Arc<Config>,
     /// The key to which other nodes encrypt ledger secrets.
     pub encryption_key: Arc<EncryptionKey>,
-    /// Whether the node was notified of its shutdown.
+    /// Whether the node has received advance notice of its shutdown.
     pub stop_notice: Arc<AtomicBool>,
 }
 
-/// The name of the application in `GET /app/version` and in the ledger.
+/// The application name reported by `GET /app/version` and recorded in the ledger.
 pub const APPLICATION_NAME: &str = "cgs";

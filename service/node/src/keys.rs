@@ -1,4 +1,4 @@
-//! The keys, certificates and ledger secrets of a node: sealed on its disk, and in use.
+//! A node's keys, certificates and ledger secrets, both sealed on disk and in memory.
 
 pub(crate) mod certificates;
 pub(crate) mod encryption_key;

@@ -1,12 +1,13 @@
-//! A node of the service. Dependencies between its modules point down this list:
+//! A cgs service node. Each module depends only on modules further down this list:
 //!
-//! - `run` starts all parts and keeps them running: certificate renewal, keys of token issuers, metrics.
-//! - `api` finds the route of a request, authenticates the caller and dispatches to the handler.
-//! - `cluster` connects the nodes, forwards requests to the primary, and keeps the group in step with the ledger.
-//! - `execute` runs handlers in transactions, and responds once these are committed.
-//! - `startup` creates a service, restarts it, or recovers it from its ledger.
+//! - `run` starts all components and runs the background tasks: certificate renewal, token issuer key refresh and
+//!   metrics.
+//! - `api` routes each request, authenticates the caller and dispatches to the handler.
+//! - `cluster` connects the nodes, forwards requests to the primary and keeps the Raft group in line with the ledger.
+//! - `execute` runs handlers in transactions and responds once the transactions are committed.
+//! - `startup` creates a service, restarts it or recovers it from its ledger.
 //! - `info` and `error` describe the node and its failures.
-//! - `keys` holds keys, certificates and ledger secrets; `server` speaks HTTP and TLS.
+//! - `keys` holds keys, certificates and ledger secrets, and `server` implements HTTP and TLS.
 //! - `config` reads the configuration.
 
 pub mod api;

@@ -1,4 +1,4 @@
-//! The limits on concurrent work, in one list for the documentation.
+//! Collects all concurrency limits in one list, for the documentation.
 
 use limiter::Limit;
 use replication::{PENDING, PENDING_GOVERNANCE};
@@ -11,7 +11,8 @@ use crate::{
     server::http::{REQUEST_MEMORY, REQUESTS, RESPONSE_MEMORY},
 };
 
-/// Every limit on concurrent work of a node. Requests over one of them get 503 `TooManyPendingTransactions` immediately.
+/// All of a node's concurrency limits. A request that exceeds a limit immediately receives 503
+/// `TooManyPendingTransactions`.
 pub const ALL: [Limit; 15] = [
     REQUESTS,
     REQUEST_MEMORY,

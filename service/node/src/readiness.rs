@@ -1,4 +1,4 @@
-//! The status of this process, for the service manager (sd_notify(3)) and for probes.
+//! Reports this process's status to the service manager (sd_notify(3)) and to health probes.
 
 use std::{
     ffi::OsStr,
@@ -14,25 +14,25 @@ use std::{
 };
 
 use supervisor::Mutex;
-/// Names the socket of the service manager.
+/// Environment variable that holds the service manager's socket path.
 const VARIABLE: &str = "NOTIFY_SOCKET";
 const SEND_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Status of this process in words.
+/// The most recently announced human-readable status.
 static STATUS: Mutex<String> = Mutex::new(String::new());
 
-/// Tells the service manager, if there is one, what this node does now, and that nothing has to wait for it: it serves requests,
-/// or waits for others, which may take days.
+/// Reports `status` to the service manager, if there is one, and marks the node as ready. A node also reports ready
+/// while it waits for others, because that may take days and nothing should block on it.
 pub(crate) fn announce(status: &str) {
     tell("READY=1", status);
 }
 
-/// Tells the service manager, if there is one, that this node stops.
+/// Notifies the service manager, if there is one, that this node is stopping.
 pub(crate) fn announce_stop() {
     tell("STOPPING=1", "stopping");
 }
 
-/// Returns the status that was announced last.
+/// Returns the most recently announced status.
 pub(crate) fn status() -> String {
     let status = STATUS.lock();
     if status.is_empty() {
@@ -54,10 +54,10 @@ fn send(socket: &OsStr, state: &str, status: &str) -> io::Result<()> {
         Some(name) => SocketAddr::from_abstract_name(name)?,
         None => SocketAddr::from_pathname(socket)?,
     };
-    // A line feed would begin another variable.
+    // Strip newlines, which would start a new variable in the sd_notify message.
     let message = format!("{state}\nSTATUS={}", status.replace('\n', " "));
     let sender = UnixDatagram::unbound()?;
-    // A service manager that does not read must not hold up the node.
+    // Set a timeout so that an unresponsive service manager cannot block the node.
     sender.set_write_timeout(Some(SEND_TIMEOUT))?;
     sender.send_to_addr(message.as_bytes(), &address).map(drop)
 }

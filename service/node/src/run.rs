@@ -1,4 +1,4 @@
-//! Runs a node from its start to its shutdown.
+//! Runs a node from startup to shutdown.
 
 pub(crate) mod admin;
 mod assemble;
@@ -49,16 +49,16 @@ use assemble::Ready;
 use certificate_renewal::{CertificateRenewer, Progress};
 use metrics::Metrics;
 
-/// How long sessions may take to end when the node stops.
+/// Time allowed for open sessions to finish when the node stops.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
-/// How long a start may take to be completed when the node is asked to stop.
+/// Time allowed for startup to complete if the node is asked to stop while starting.
 const START_GRACE: Duration = Duration::from_secs(5);
 
-/// Runs a node until it receives SIGTERM or Ctrl-C, or cannot write its ledger any more. `program` is this binary: its
-/// subcommand `script-host` runs the scripts of governance.
+/// Runs a node until it receives SIGTERM or Ctrl-C, or can no longer write to its ledger. `program` is the path of this
+/// binary, whose `script-host` subcommand runs the governance scripts.
 ///
 /// # Errors
-/// [`NodeError`], whose message says what to do. No acknowledged write is lost.
+/// Returns a [`NodeError`] whose message tells the operator what to do. No acknowledged write is lost.
 pub fn run(config: Config, program: PathBuf) -> Result {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     if config.worker_threads > 0 {
@@ -68,11 +68,11 @@ pub fn run(config: Config, program: PathBuf) -> Result {
     runtime.block_on(run_async(config, program))
 }
 
-/// Checks a configuration as [`run`] does before it changes anything, and changes nothing. No address is opened, and no evidence
-/// is requested.
+/// Performs the same configuration checks as [`run`], without changing anything. No socket is opened and no evidence is
+/// requested.
 ///
 /// # Errors
-/// As [`run`].
+/// Returns the same errors as [`run`].
 pub fn check(config: Config, program: PathBuf) -> Result<StartEffect> {
     assemble::check(&Arc::new(config), program)
 }
@@ -101,7 +101,8 @@ async fn run_async(mut config: Config, program: PathBuf) -> Result {
         .map(|socket| Links::of(socket, stopping.clone()))
         .unwrap_or_default();
     let config = Arc::new(config);
-    // This may take days. Other starts serve the clients that wait, and are completed before they end, unless they wait for others.
+    // Joining may take days, so waiting clients are disconnected. Any other kind of startup leaves clients waiting to
+    // be served, and may complete before the node stops, unless it has to wait for other nodes.
     let joins = matches!(config.command.kind, CommandKind::Join(_));
     let ready = tokio::select! {
         ready = assemble::prepare(config.clone(), program, links.clone()) => ready?,
@@ -124,7 +125,7 @@ async fn run_async(mut config: Config, program: PathBuf) -> Result {
     let mut membership = start_background_work(&mut serving, service, &config, &stopping);
     write_addresses(&config)?;
     for interface in &config.network.rpc_interfaces {
-        // Scripts wait for the word "serving", so no earlier log line may contain it.
+        // External scripts wait for the word "serving", so no earlier log line may contain it.
         tracing::info!(interface = interface.name, address = interface.address.bind, "serving");
     }
     readiness::announce("serving requests");
@@ -162,7 +163,7 @@ async fn run_async(mut config: Config, program: PathBuf) -> Result {
     }
 }
 
-/// Closes the connections of clients while a start waits for other nodes. Does not return.
+/// Closes incoming client connections while startup is waiting for other nodes. Never returns.
 async fn close_while_waiting(listeners: &[TcpListener], links: &Links, joins: bool) {
     if !joins {
         links.wait_for_others().await;
@@ -170,14 +171,14 @@ async fn close_while_waiting(listeners: &[TcpListener], links: &Links, joins: bo
     listeners::close_connections(listeners).await;
 }
 
-/// The open sockets of a node.
+/// A node's listening sockets.
 struct Sockets {
     clients: Vec<TcpListener>,
-    /// `None` if other nodes cannot reach this one.
+    /// The node-to-node listener, or `None` if other nodes cannot reach this node.
     nodes: Option<Socket>,
 }
 
-/// Opens all sockets, and answers the operator from then on.
+/// Opens all listening sockets and starts serving the admin listener.
 async fn open_sockets(
     config: &mut Config,
     serving: &mut JoinSet<()>,
@@ -200,7 +201,8 @@ async fn open_sockets(
         Err(why) => refused = Some(why),
     }
     let clients = listeners::for_clients(config).await?;
-    // If this very node runs already, the address for clients says more.
+    // Report an admin listener error only now. If this same node is already running, the error for the client address
+    // is more informative.
     refused.map_or(Ok(()), Err)?;
     Ok(Sockets {
         clients,
@@ -208,13 +210,13 @@ async fn open_sockets(
     })
 }
 
-/// Time after which the primary looks again for decisions whose waiting time has passed.
+/// Interval at which the primary checks for proposals whose waiting period has ended.
 const DECISION_INTERVAL: Duration = Duration::from_secs(60);
 
-/// How often the primary writes for how long it has run, while something waits for that.
+/// Interval at which the primary records its running time, while any waiting period depends on it.
 const RUNNING_TIME_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// Starts what a node does besides answering requests. Returns the task that follows the membership, which ends with `true` once this
+/// Starts the node's background tasks. Returns the handle of the membership task, which finishes with `true` once this
 /// node is retired.
 fn start_background_work(
     serving: &mut JoinSet<()>,
@@ -255,11 +257,11 @@ fn start_background_work(
     })
 }
 
-/// The signals that the process handles, registered at its start.
+/// The signal handlers, which are registered when the process starts.
 struct Signals {
     terminate: Signal,
     interrupt: Signal,
-    /// Whether a signal came during the start.
+    /// Whether a signal arrived during startup.
     came_early: bool,
 }
 
@@ -267,7 +269,7 @@ impl Signals {
     fn listen() -> Result<Self> {
         let listen = |kind| signal(kind).map_err(NodeError::Runtime);
         let mut hangup = listen(SignalKind::hangup())?;
-        // Log rotation sends it to all services, and it would end the process.
+        // Ignore SIGHUP. Log rotation sends it to all services, and by default it would terminate the process.
         tokio::spawn(async move {
             while hangup.recv().await.is_some() {
                 tracing::info!("ignoring SIGHUP; the configuration is only read at startup");
@@ -280,7 +282,7 @@ impl Signals {
         })
     }
 
-    /// Returns at the first signal.
+    /// Waits for SIGTERM or SIGINT.
     async fn received(&mut self) {
         tokio::select! {
             _ = self.terminate.recv() => {}
@@ -288,14 +290,15 @@ impl Signals {
         }
     }
 
-    /// Returns when the start has to end: at a signal, after a time in which it may be completed.
+    /// Waits until startup must be aborted: for a signal, and then for the `grace` period in which startup may still
+    /// complete.
     async fn end_start(&mut self, grace: Duration) {
         self.received().await;
         self.came_early = true;
         tokio::time::sleep(grace).await;
     }
 
-    /// Returns when the process has to stop.
+    /// Waits until a signal requires the process to stop.
     async fn stop_requested(mut self, config: &Config, node: &NodeInfo) {
         if self.came_early {
             return;
@@ -315,7 +318,7 @@ impl Signals {
     }
 }
 
-/// Serves all interfaces, and renews the certificates that they present.
+/// Starts serving all interfaces, and starts renewing the certificates that they present.
 fn serve(
     serving: &mut JoinSet<()>,
     config: &Arc<Config>,
@@ -347,7 +350,7 @@ fn serve(
         clocks: clocks.clone(),
         progress: Progress::default(),
     };
-    // Pods need the certificate that follows that of the node.
+    // Apply the ledger now, because pods need the extra certificate that follows the node certificate in the chain.
     renewer.apply_ledger();
     let dispatcher = Dispatcher::new(ready.service.clone(), interfaces.to_vec());
     dispatcher.end_streams_with(stopping.clone());

@@ -1,4 +1,4 @@
-//! HTTP over TLS, and the limits of connections, requests and responses.
+//! The HTTP and TLS server, with its limits on connections, requests and responses.
 
 pub mod http;
 pub mod tls;

@@ -1,21 +1,20 @@
 //! The first path segment, which selects one of the three APIs.
 
-/// The addressee of a request (CCF's term for the first path segment).
+/// The API that a request is addressed to. "Actor" is CCF's term for the first path segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Actor {
-    /// The application; also the target of paths without an actor.
+    /// The application API, which also serves paths that have no actor prefix.
     App,
-    /// Governance.
+    /// The governance API.
     Gov,
-    /// The node itself.
+    /// The node API, which describes and operates this node.
     Node,
 }
 
 impl Actor {
-    /// All actors.
     pub const ALL: [Self; 3] = [Self::App, Self::Gov, Self::Node];
 
-    /// Returns the path segment.
+    /// Returns the actor's path segment, such as `gov`.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -25,7 +24,8 @@ impl Actor {
         }
     }
 
-    /// Splits a path into actor and rest. A path without an actor belongs to the application as a whole.
+    /// Splits a path into its actor and the remainder. A path without an actor prefix is returned whole, with
+    /// [`Actor::App`].
     #[must_use]
     pub fn of(path: &str) -> (Self, &str) {
         let rest = |actor: Self| Some((actor, path.strip_prefix('/')?.strip_prefix(actor.name())?));

@@ -1,7 +1,7 @@
-//! Authenticates callers by client certificates and JSON Web Tokens.
+//! Authenticates callers by client certificate or JSON Web Token.
 //!
-//! The policies of a route are tried in order, and the first that succeeds determines the [`Caller`]. Authorization is
-//! up to the handlers. Signed requests are authenticated by `governance::envelope`.
+//! A route's policies are tried in order, and the first that succeeds determines the [`Caller`]. Authorisation is left
+//! to the handlers. Signed requests are authenticated by `governance::envelope`.
 
 pub mod jwt;
 
@@ -16,33 +16,34 @@ use crate::{clock::now, server::tls::ClientCertificate};
 
 const CODE: &str = "InvalidAuthenticationInfo";
 
-/// An authentication policy.
+/// A way in which a route allows callers to authenticate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AuthnPolicy {
-    /// The client certificate of a member of any status; its validity period is not checked.
+    /// A member's client certificate. The member can have any status, and the certificate's validity period is not
+    /// checked.
     MemberCert,
-    /// The client certificate of a user, within its validity period.
+    /// A user's client certificate, which must be within its validity period.
     UserCert,
-    /// A bearer token of a trusted issuer.
+    /// A bearer token from a trusted issuer.
     Jwt,
     /// Anonymous access; always succeeds.
     NoAuth,
 }
 
-/// The credentials of a request.
+/// The credentials presented with a request.
 #[derive(Debug, Clone, Copy)]
 pub struct RequestCredentials<'a> {
-    /// The client certificate whose key was proven.
+    /// The TLS client certificate, for which the client has proved possession of the private key.
     pub certificate: Option<&'a ClientCertificate>,
-    /// The headers, which may have a token.
+    /// The request headers, which may contain a bearer token.
     pub headers: &'a HeaderMap,
 }
 
-/// Look-up of members, users and the keys of token issuers.
+/// Read access to the key-value tables that list members, users and token issuers' keys.
 pub trait Registry {
-    /// Returns whether a table has a key.
+    /// Returns whether `table` contains `key`.
     fn has(&mut self, table: &'static str, key: &str) -> bool;
-    /// Returns the value of a key.
+    /// Returns the value stored under `key` in `table`.
     fn get(&mut self, table: &'static str, key: &[u8]) -> Option<Bytes>;
 }
 
@@ -66,10 +67,11 @@ impl Registry for &State {
     }
 }
 
-/// Authenticates the caller. Routes without policies accept everyone.
+/// Authenticates the caller with the first policy that succeeds. A route without policies accepts every caller as
+/// anonymous.
 ///
 /// # Errors
-/// 401 `InvalidAuthenticationInfo` with the reason of each policy.
+/// Returns 401 `InvalidAuthenticationInfo`, listing the reason why each policy failed.
 pub fn authenticate(
     policies: &[AuthnPolicy],
     credentials: &RequestCredentials<'_>,
@@ -111,7 +113,7 @@ fn unauthenticated(reasons: Vec<(AuthnPolicy, String)>) -> ApiError {
 }
 
 impl AuthnPolicy {
-    /// Returns CCF's name of the policy, which is used in error responses and OpenAPI descriptions.
+    /// Returns CCF's name for the policy, which appears in error responses and OpenAPI documents.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -122,7 +124,7 @@ impl AuthnPolicy {
         }
     }
 
-    /// Returns whether the request has credentials for this policy.
+    /// Returns whether the request presents the kind of credentials that this policy checks.
     fn has_credentials(self, credentials: &RequestCredentials<'_>) -> bool {
         match self {
             Self::NoAuth => false,
@@ -152,7 +154,7 @@ impl AuthnPolicy {
     }
 }
 
-/// Returns the member whose present certificate this is.
+/// Returns the ID of the member whose current certificate is `certificate`.
 fn member_with(certificate: &ClientCertificate, registry: &mut impl Registry) -> Result<String, String> {
     let member = member_keys::member_with(&certificate.id, |table, key| registry.get(table, key));
     member.ok_or_else(|| {

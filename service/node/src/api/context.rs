@@ -1,4 +1,4 @@
-//! The context of handlers that read the state of the node.
+//! The context for API handlers that read the node's state.
 
 use std::sync::{
     Arc, LazyLock,
@@ -14,25 +14,24 @@ use serde::Serialize;
 use super::{actor::Actor, history::Streams, node::Downloads, proposal_list::ProposalListCache};
 use crate::{NodeService, config::OperatorFeature, execute::executor::TransactionOutput, server::http::HttpInterface};
 
-/// The service, its interfaces, and caches of the API.
+/// State shared by the API handlers: the service, its HTTP interfaces and the API's caches.
 pub struct NodeContext {
-    /// The service.
     pub(crate) service: NodeService,
-    /// The interfaces with their counters.
+    /// The node's HTTP interfaces, with their counters.
     pub(crate) interfaces: Vec<Arc<HttpInterface>>,
     /// The cached list of all proposals.
     pub(crate) proposals: ProposalListCache,
     /// The open event streams.
     pub(crate) streams: Streams,
-    /// The downloads of ledger files.
+    /// Ledger file downloads in progress.
     pub(crate) downloads: Downloads,
     documents: LazyLock<[String; 3]>,
-    /// The seqno of the record with status Open; 0 until then.
+    /// Sequence number of the service record last seen with status `Open`, or 0 if the service has not been seen open.
     open_since: AtomicU64,
 }
 
 impl NodeContext {
-    /// `documents` returns the OpenAPI documents, in the order of [`Actor::ALL`]. It is called for the first reader.
+    /// `documents` builds the OpenAPI documents, in the order of [`Actor::ALL`]. It is called lazily, on first use.
     pub(crate) fn new(
         service: NodeService,
         interfaces: Vec<Arc<HttpInterface>>,
@@ -49,7 +48,7 @@ impl NodeContext {
         }
     }
 
-    /// Returns the OpenAPI document of an actor.
+    /// Returns the OpenAPI document for an actor's API.
     pub(crate) fn document(&self, actor: Actor) -> &str {
         let [app, gov, node] = &*self.documents;
         match actor {
@@ -59,19 +58,20 @@ impl NodeContext {
         }
     }
 
-    /// Begins a transaction on the committed state, for reading.
+    /// Begins a transaction for reading the committed state.
     pub(crate) fn committed_tx(&self) -> Tx {
         Tx::new(self.service.state())
     }
 
-    /// Returns whether the configuration of an interface opens endpoints to callers who are no members.
+    /// Returns whether an interface's configuration enables `feature`, which opens that feature's endpoints to callers
+    /// that are not members.
     pub(crate) fn enables(&self, interface: &str, feature: OperatorFeature) -> bool {
         let interfaces = &self.service.node().config.network.rpc_interfaces;
         let own = interfaces.iter().find(|own| own.name == interface);
         own.is_some_and(|own| own.operator_features.contains(&feature))
     }
 
-    /// Returns whether the service is open. The record is parsed again only after a change.
+    /// Returns whether the service is open. The service record is parsed again only after it changes.
     pub(crate) fn is_open(&self, state: &State) -> bool {
         let Some(record) = state.get(tables::SERVICE_INFO, &UNIT_KEY) else {
             return false;
@@ -89,17 +89,16 @@ impl NodeContext {
 
 // Responses.
 
-/// A response, and the transaction that `x-ms-ccf-transaction-id` names.
+/// A response, together with the transaction ID for its `x-ms-ccf-transaction-id` header.
 #[derive(Debug)]
 pub struct ApiReply<T = Untyped> {
-    /// The response.
     pub output: Output<T>,
-    /// The transaction that was written, or whose state was read; `None` omits the header.
+    /// The transaction that the request wrote, or whose state it read. `None` omits the header.
     pub tx_id: Option<TxId>,
 }
 
 impl<T> ApiReply<T> {
-    /// Returns the same reply without the type of its body.
+    /// Erases the reply's body type.
     pub(crate) fn untyped(self) -> ApiReply {
         ApiReply {
             output: self.output.untyped(),
@@ -117,15 +116,14 @@ impl From<TransactionOutput> for ApiReply {
     }
 }
 
-/// The outcome of a handler.
 pub(crate) type HandlerResult<T = Untyped> = Result<ApiReply<T>>;
 
-/// Replies without naming a transaction.
+/// Returns a reply without a transaction ID header.
 pub(crate) fn without_tx_id<T>(output: Output<T>) -> HandlerResult<T> {
     Ok(ApiReply { output, tx_id: None })
 }
 
-/// Replies, naming the transaction whose state `tx` read.
+/// Returns a reply whose transaction ID header identifies the state that `tx` read.
 pub(crate) fn with_tx_id<T>(output: Output<T>, tx: &Tx) -> HandlerResult<T> {
     Ok(ApiReply {
         output,
@@ -133,13 +131,13 @@ pub(crate) fn with_tx_id<T>(output: Output<T>, tx: &Tx) -> HandlerResult<T> {
     })
 }
 
-/// A JSON response whose members keep their order.
+/// Builds a JSON response that preserves the order of object members.
 pub(crate) fn json<T: Serialize>(value: &T) -> Output<T> {
-    // All names are strings, so this cannot fail.
+    // Serialisation cannot fail, because all map keys are strings.
     Output::with_json(serde_json::to_string(value).unwrap_or_default())
 }
 
-/// 404 `ResourceNotFound`
+/// Returns a 404 `ResourceNotFound` error.
 pub(crate) fn not_found(text: impl Into<String>) -> ApiError {
     ApiError::not_found("ResourceNotFound", text)
 }

@@ -39,17 +39,17 @@ use crate::{
     },
 };
 
-/// Dispatches the requests of all interfaces of a node.
+/// Routes the requests that arrive on any of a node's HTTP interfaces to their handlers.
 pub struct Dispatcher {
     context: NodeContext,
     table: RouteTable,
     forwarder: OnceLock<Forwarder>,
-    /// The interface of requests that other nodes forward.
+    /// The internal interface to which requests forwarded by other nodes are attributed.
     forwarded: Arc<HttpInterface>,
 }
 
 impl Dispatcher {
-    /// Creates the dispatcher of `service`. `interfaces` are those that will use it.
+    /// Creates the dispatcher for `service`. `interfaces` lists the HTTP interfaces that will send it requests.
     #[must_use]
     pub fn new(service: NodeService, interfaces: Vec<Arc<HttpInterface>>) -> Arc<Self> {
         Arc::new(Self {
@@ -60,18 +60,18 @@ impl Dispatcher {
         })
     }
 
-    /// Has the primary answer requests that this node cannot answer, if that is another one.
+    /// Enables forwarding. While another node is the primary, requests that this node cannot handle are sent there.
     pub(crate) fn forward_with(&self, forwarder: Forwarder) {
-        // A node has one forwarder.
+        // The forwarder is set only once per node, so any later call is ignored.
         let _ = self.forwarder.set(forwarder);
     }
 
-    /// Returns the interface of requests that other nodes forward.
     pub(crate) fn forwarded_interface(&self) -> &Arc<HttpInterface> {
         &self.forwarded
     }
 
-    /// Answers a request that another node has forwarded; `None` if this node is not the primary, and has done nothing.
+    /// Handles a request forwarded by another node. Returns `None`, with no side effects, if this node is not the
+    /// primary.
     pub(crate) async fn answer_forwarded(&self, request: HttpRequest) -> Option<HttpResponse> {
         self.forwarder.get().filter(|forwarder| forwarder.is_primary())?;
         let interface = request.peer.interface.clone();
@@ -82,7 +82,8 @@ impl Dispatcher {
         }
     }
 
-    /// Fetches the keys of token issuers, and returns the last transaction; `None` if this node is not the primary.
+    /// Fetches the signing keys of the given token issuers on behalf of another node, and returns the ID of the last
+    /// committed transaction. Returns `None` if this node is not the primary.
     pub(crate) async fn fetch_keys_for_others(&self, issuers: &[String]) -> Option<TxId> {
         self.forwarder.get().filter(|forwarder| forwarder.is_primary())?;
         let service = &self.context.service;
@@ -90,12 +91,12 @@ impl Dispatcher {
         Some(service.committed().state.tx_id())
     }
 
-    /// Ends all event streams once `stopping` holds `true`.
+    /// Closes all event streams once `stopping` becomes `true`.
     pub(crate) fn end_streams_with(&self, stopping: watch::Receiver<bool>) {
         self.context.streams.end_with(stopping);
     }
 
-    /// Builds the response, and that to an error in this form.
+    /// Converts a dispatch outcome into an HTTP response. Errors are rendered in the format given by `form`.
     fn finish(&self, interface: &HttpInterface, form: ErrorForm, outcome: Result<Dispatched>) -> HttpResponse {
         let outcome = outcome.and_then(|dispatched| match dispatched {
             Dispatched::Reply(reply, writes) => self.respond(interface, reply, writes),
@@ -105,7 +106,8 @@ impl Dispatcher {
         outcome.unwrap_or_else(|error| refuse_in(interface, &error, form))
     }
 
-    /// Answers as one of several nodes. Requests that need the primary follow it, also if it changes in the meantime.
+    /// Dispatches a request on a node that is part of a cluster. Requests that need the primary are sent to the current
+    /// primary, even if the primary changes in the meantime.
     async fn dispatch_in_group(&self, forwarder: &Forwarder, request: HttpRequest) -> Result<Dispatched> {
         let (actor, path) = Actor::of(request.uri.path());
         let found = self.table.find(actor, RouteMethod::of(&request.method), path);
@@ -169,8 +171,8 @@ impl Dispatcher {
         }
     }
 
-    /// Returns the state to answer from. If the token of a request names a key that is not known, its issuer may have changed its keys:
-    /// then they are fetched first.
+    /// Returns the state from which to serve the request. If the request's token refers to an unknown key, the issuer
+    /// may have rotated its keys, so they are fetched first.
     async fn with_new_keys(
         &self,
         route: &ApiRoute,
@@ -194,8 +196,8 @@ impl Dispatcher {
         service.committed()
     }
 
-    /// Checks that an interface has a route, if that depends on its configuration. The node that is asked checks this, not the
-    /// primary to which it forwards the request.
+    /// Checks that `interface` enables the operator feature that `route` requires, if any. The node that receives the
+    /// request performs this check. The primary skips it for forwarded requests.
     fn check_operator(&self, route: &ApiRoute, interface: &Arc<HttpInterface>) -> Result {
         let OperatorAccess::Requires(feature) = route.operator_access else {
             return Ok(());
@@ -254,8 +256,8 @@ impl Dispatcher {
                 };
                 handler(request).await
             }
-            // Boxed, so that the future of a read does not carry the size of those that wait. They keep no state that would have to
-            // be freed before the answer is sent.
+            // The asynchronous handlers are boxed so that they do not inflate the future of a plain read. They also
+            // drop the state snapshot first, so that it does not have to be freed just before the response is sent.
             routes::RouteHandler::Write(handler) => {
                 drop(committed);
                 Box::pin(self.write(route, handler, &credentials, &input)).await
@@ -285,7 +287,7 @@ impl Dispatcher {
                 let certificate = request.peer.certificate.as_ref();
                 Box::pin(node::join(&self.context, endpoint, certificate, &input)).await
             }
-            // Handled by `dispatch`, since their bodies are sent in pieces.
+            // `dispatch` handles streams and files itself, because their bodies are sent in chunks.
             routes::RouteHandler::Stream(_) | routes::RouteHandler::File(_) => Err(unknown_path(route.path)),
             routes::RouteHandler::History(history) => {
                 let caller = authenticate(&committed.state)?;
@@ -298,7 +300,7 @@ impl Dispatcher {
         }
     }
 
-    /// Serves a ledger file to members, or to everyone if the configuration says so.
+    /// Serves a ledger file to members, or to any caller if the interface is configured to allow that.
     async fn file(
         &self,
         route: &'static ApiRoute,
@@ -326,7 +328,7 @@ impl Dispatcher {
         node::file(&self.context, endpoint, &caller.id, input, &request).await
     }
 
-    /// Starts a stream of the writes of a key.
+    /// Opens an event stream that reports the writes to one key.
     fn stream(
         &self,
         route: &'static ApiRoute,
@@ -350,8 +352,11 @@ impl Dispatcher {
             .follow(&self.context.service, history, subscriber, input)
     }
 
-    /// Authenticates in the transaction itself, so that it is run again if the caller's certificate is removed
-    /// concurrently. Whether members must confirm a restart is decided there too, and not by the handler, which audits repeat.
+    /// Runs a write handler in a transaction.
+    ///
+    /// The caller is authenticated inside the transaction, so that the transaction is retried if the caller's
+    /// certificate is removed concurrently. The check for a restart that members have yet to confirm also runs inside
+    /// the transaction. That check is kept out of the handler because audits replay the handler.
     async fn write(
         &self,
         route: &ApiRoute,
@@ -371,7 +376,7 @@ impl Dispatcher {
         Ok(answer.into())
     }
 
-    /// As [`Self::write`], for handlers that need evidence verified or keys generated.
+    /// Like [`Self::write`], but for handlers that need to verify evidence or generate keys.
     async fn attested(
         &self,
         route: &ApiRoute,
@@ -390,8 +395,8 @@ impl Dispatcher {
         Ok(answer.into())
     }
 
-    /// Builds the response. The response to a write is sent even if too many others are unread: refusing it would not
-    /// undo the write.
+    /// Builds the HTTP response for `reply`. The response to a write is sent even if unread responses have exhausted
+    /// the interface's memory limit, because rejecting the request would not undo the write.
     fn respond(&self, interface: &HttpInterface, reply: ApiReply, writes: bool) -> Result<HttpResponse> {
         let ApiReply { output, tx_id } = reply;
         let tx_id = tx_id.filter(|_| (200..300).contains(&output.status));
@@ -414,8 +419,8 @@ fn table() -> RouteTable {
     RouteTable::new(routes.into_iter())
 }
 
-/// Returns whether members-only governance is on and the caller is neither a member nor a registered user. A valid token is not
-/// enough, because a trusted issuer also serves people who have nothing to do with the consortium.
+/// Returns whether members-only governance is enabled and the caller is neither a member nor a registered user. A valid
+/// token is not enough, because a trusted issuer also serves people outside the consortium.
 fn is_outsider(credentials: &RequestCredentials<'_>, state: &State) -> bool {
     is_for_members_only(state)
         && authn::authenticate(routes::AUTHENTICATED, credentials, &mut &*state)
@@ -423,17 +428,16 @@ fn is_outsider(credentials: &RequestCredentials<'_>, state: &State) -> bool {
             .is_err()
 }
 
-/// 401 `SignInNeeded`
+/// Returns the 401 `SignInNeeded` error that outsiders receive under members-only governance.
 fn for_members_only() -> ApiError {
     let message = "This service uses members-only governance. Sign in as a member or registered user, with a client certificate or a token.";
     ApiError::new(401, "SignInNeeded", message)
 }
 
-/// The outcome of a request.
 enum Dispatched {
-    /// A reply, and whether the request may have changed something.
+    /// A handler's reply, and whether the request may have modified state.
     Reply(ApiReply, bool),
-    /// A complete response: a file, or a redirect to one.
+    /// A complete HTTP response, such as a file or a redirect to a file.
     Response(HttpResponse),
     /// A stream of server-sent events.
     Stream(mpsc::Receiver<Bytes>),
@@ -480,8 +484,8 @@ fn read(handler: TxHandler, caller: &Caller, input: &Input, committed: &Committe
     })
 }
 
-/// Names a transaction in every response of the application, as the reference does: it finds the endpoint in a
-/// transaction.
+/// Adds the transaction ID `seen` to an `/app` reply that has none. This matches Azure CGS, where every `/app` response
+/// carries a transaction ID because the endpoint lookup runs in a transaction.
 fn complete(mut reply: ApiReply, actor: Actor, seen: TxId) -> ApiReply {
     if actor == Actor::App && reply.tx_id.is_none() {
         reply.tx_id = Some(seen);

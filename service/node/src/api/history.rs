@@ -1,4 +1,4 @@
-//! Earlier writes of one key, read from the ledger.
+//! Reads the write history of a key from the ledger.
 
 use std::{sync::Arc, time::Duration};
 
@@ -31,7 +31,7 @@ use crate::{
     },
 };
 
-/// The committed writes of one key.
+/// The history of committed writes to one key.
 pub(crate) struct Writes {
     replica: Replica,
     map: String,
@@ -90,7 +90,7 @@ impl WriteHistory for Writes {
     }
 }
 
-/// All committed transactions.
+/// Provides the history of all committed transactions by querying the replica.
 pub(crate) struct Ledger(pub(crate) Replica);
 
 impl LedgerHistory for Ledger {
@@ -119,7 +119,7 @@ fn converted(HistoricalTransaction { tx_id, time, writes }: HistoricalTransactio
     Transaction { tx_id, time, writes }
 }
 
-/// Converts an error of the ledger index.
+/// Converts a ledger index error into a `HistoryError`.
 fn unanswered(why: QueryError) -> HistoryError {
     match why {
         QueryError::Indexing(IndexProgress { done, total }) => HistoryError::NotIndexed { done, total },
@@ -130,24 +130,25 @@ fn unanswered(why: QueryError) -> HistoryError {
     }
 }
 
-// Streams the writes of one key as server-sent events (HTML Standard section 9.2), with the seqno as event id.
+// Streams the writes to one key as server-sent events (HTML Standard section 9.2), using the seqno as the event ID.
 //
-// Unread events stay in the ledger. Each stream holds one event in memory at a time, which counts as a response of its
-// interface.
+// Unread events stay in the ledger. Each stream holds one event in memory at a time, and that event counts against its
+// interface's response memory limit.
 
-/// Interval of heartbeats, which keep proxies from closing an idle connection.
+/// Interval between heartbeats, which keep proxies from closing an idle connection.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 
-/// Minimum pause between two checks of the ledger, so that many streams do not check after every commit.
+/// Minimum delay between a stream's checks for new writes, so that many open streams do not all check after every
+/// commit.
 const CHECK_PAUSE: Duration = Duration::from_millis(20);
 
-/// Pause before a retry, if the ledger is not indexed yet or the response memory is used up.
+/// Delay before a retry when the ledger is not yet indexed or the response memory is exhausted.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// A comment, which clients ignore.
+/// A server-sent events comment line, which clients ignore.
 const HEARTBEAT: Bytes = Bytes::from_static(b": \n\n");
 
-/// Timeout for sending an event to a client that does not read.
+/// Maximum time to wait for a client to accept an event before its stream is closed.
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The credentials of a subscriber. They are checked again for each event, since access may be revoked while the stream
@@ -156,17 +157,17 @@ pub(crate) struct Subscriber {
     pub(crate) policies: &'static [AuthnPolicy],
     pub(crate) certificate: Option<ClientCertificate>,
     pub(crate) headers: HeaderMap,
-    /// The interface of the stream.
+    /// The HTTP interface on which the stream was opened.
     pub(crate) interface: Arc<HttpInterface>,
 }
 
-/// Open streams. The share of each caller leaves slots for others.
+/// Limit on concurrently open event streams. The per-caller cap prevents one caller from taking every slot.
 pub(crate) const STREAMS: Limit = Limit::slots("event streams", 256).per_caller(32).retry_after(10);
 
-/// The event streams of a node.
+/// Limits the number of event streams on a node and closes them on shutdown.
 pub(crate) struct Streams {
     limiter: Limiter,
-    /// Holds `true` once the node stops.
+    /// Becomes `true` when the node shuts down.
     stopping: Mutex<Option<watch::Receiver<bool>>>,
 }
 
@@ -180,16 +181,17 @@ impl Default for Streams {
 }
 
 impl Streams {
-    /// Ends all streams once `stopping` holds `true`.
+    /// Closes all streams once `stopping` becomes `true`.
     pub(crate) fn end_with(&self, stopping: watch::Receiver<bool>) {
         *self.stopping.lock() = Some(stopping);
     }
 
-    /// Starts a stream after the seqno in `Last-Event-ID`, or at `from_seqno`, or with the next write.
+    /// Opens an event stream. The stream starts after the seqno in the `Last-Event-ID` header if present, otherwise at
+    /// the `from_seqno` query parameter, and otherwise at the next write.
     ///
     /// # Errors
-    /// As for the corresponding list; 503 `TooManyPendingTransactions` if there are too many streams, or too many of
-    /// this caller.
+    /// Returns the same errors as the corresponding list endpoint, or 503 `TooManyPendingTransactions` if too many
+    /// streams are open in total or for this caller.
     pub(crate) fn follow(
         &self,
         service: &NodeService,
@@ -222,7 +224,7 @@ impl Streams {
             };
             tokio::select! {
                 () = stopped => {}
-                // Its place is free for the next stream at once.
+                // Stop as soon as the client disconnects, so that the stream's slot is released immediately.
                 () = client.closed() => {}
                 () = stream.run() => {}
             }
@@ -274,7 +276,7 @@ impl Stream {
     async fn run(mut self) {
         let mut publications = self.service.replica().watch_committed();
         let mut beat = Instant::now() + HEARTBEAT_INTERVAL;
-        // The response headers are sent with the first data.
+        // Send a comment immediately, because the response headers only go out with the first body data.
         let _ = self.send(Bytes::from_static(b": following\n\n")).await;
         loop {
             publications.mark_unchanged();
@@ -301,7 +303,7 @@ impl Stream {
         }
     }
 
-    /// Sends the next write, if there is one. Returns whether there may be more.
+    /// Sends the next write to the client, if there is one. Returns whether more writes may be pending.
     async fn send_next(&mut self) -> Result<bool, End> {
         let caller = self.subscriber.authorise(&self.service)?;
         let Some(to) = self.committed_after_next() else {
@@ -325,7 +327,7 @@ impl Stream {
         Ok(next.is_some())
     }
 
-    /// Returns the last committed seqno, if the key has a write that was not sent yet.
+    /// Returns the last committed seqno if the streamed key has a write that has not been sent yet.
     fn committed_after_next(&self) -> Option<u64> {
         let (map, key) = (self.history.location)(&self.input);
         let committed = self.service.committed();
@@ -333,7 +335,7 @@ impl Stream {
         (written >= self.next).then(|| committed.state.tx_id().seqno)
     }
 
-    /// Formats a write as an event; `None` if the response memory is used up.
+    /// Formats a write as a server-sent event. Returns `None` if the response memory is exhausted.
     async fn event(&self, caller: &Caller, write: Write) -> Result<Option<Bytes>, End> {
         let mut tx = Tx::new(self.service.state());
         let data = to_js_text(&(self.history.entry)(&mut tx, caller, &self.input, &write)?);
@@ -344,7 +346,7 @@ impl Stream {
         Ok(answer.into_body().collect().await.ok().map(|whole| whole.to_bytes()))
     }
 
-    /// Waits before a retry, and sends a heartbeat.
+    /// Waits for `RETRY_PAUSE`, then sends a heartbeat.
     async fn retry_later(&self) -> Result<bool, End> {
         sleep(RETRY_PAUSE).await;
         self.send(HEARTBEAT).await.map(|()| true)
@@ -358,9 +360,9 @@ impl Stream {
     }
 }
 
-/// The reason for the end of a stream.
+/// The reason why an event stream was closed.
 enum End {
-    /// The client disconnected or does not read.
+    /// The client disconnected or stopped reading.
     Gone,
     /// The client lost access, or the ledger cannot be read.
     Refused(ApiError),

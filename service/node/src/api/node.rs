@@ -1,4 +1,5 @@
-//! Endpoints that read the state of the node: `/node`, those that every actor has, and some of `/gov` and `/app`.
+//! Endpoints that read node state: the `/node` endpoints, the endpoints shared by all three path prefixes, and some
+//! `/gov` and `/app` endpoints.
 
 mod files;
 mod ledger;
@@ -124,7 +125,7 @@ pub(crate) fn all_proposals(request: WaitingRequest<'_>) -> Answering<'_> {
     })
 }
 
-/// `GET /gov/members/proposals/{proposalId}/effect`: the effect that an open proposal would have.
+/// `GET /gov/members/proposals/{proposalId}/effect`: previews the effect that an open proposal would have if accepted.
 pub(crate) fn preview_proposal(request: WaitingRequest<'_>) -> Answering<'_> {
     Box::pin(async move {
         let proposal = request.input.param("proposalId");
@@ -133,7 +134,7 @@ pub(crate) fn preview_proposal(request: WaitingRequest<'_>) -> Answering<'_> {
     })
 }
 
-/// `POST /node/snapshot:create`: has a snapshot written after the next signature.
+/// `POST /node/snapshot:create`: requests a snapshot after the next signature transaction.
 pub(crate) fn create_snapshot(request: WaitingRequest<'_>) -> Answering<'_> {
     Box::pin(async move { request.context.service.request_snapshot().await.map(ApiReply::from) })
 }
@@ -168,8 +169,8 @@ pub(crate) fn previous_identity(context: &NodeContext, _: &Input) -> HandlerResu
     )
 }
 
-/// `GET` and `HEAD /node/primary`: succeeds on the primary. On another node, `HEAD` is redirected to the interface of the
-/// primary with the same name.
+/// `GET` and `HEAD /node/primary`: succeeds on the primary. Any other node redirects a `HEAD` request to the primary's
+/// interface of the same name.
 pub(crate) fn primary(request: WaitingRequest<'_>) -> Answering<'_> {
     Box::pin(ready(find_primary(&request)))
 }
@@ -200,7 +201,7 @@ pub(crate) fn ready_app(context: &NodeContext, _: &Input) -> HandlerResult {
     readiness(context.is_open(&context.service.committed().state) && primary::answers(&context.service))
 }
 
-/// `GET /node/ready/gov`: governance is served as soon as there is a primary.
+/// `GET /node/ready/gov`: governance is ready as soon as there is a primary.
 pub(crate) fn ready_gov(context: &NodeContext, _: &Input) -> HandlerResult {
     readiness(primary::answers(&context.service))
 }
@@ -209,7 +210,7 @@ fn readiness(is_ready: bool) -> HandlerResult {
     without_tx_id(Output::new(if is_ready { 204 } else { 503 }, Body::Empty))
 }
 
-// Evidence.
+// Attestation evidence endpoints.
 
 /// A node's attestation evidence.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -269,7 +270,7 @@ fn all_evidence(tx: &Tx) -> Vec<Quote> {
     trusted.map(|(id, record)| describe_evidence(&id, &record)).collect()
 }
 
-/// Converts the evidence in a node's record to the members of this endpoint.
+/// Converts the evidence in a node record to the response format of the quote and attestation endpoints.
 fn describe_evidence(id: &str, record: &Value) -> Quote {
     let info = record.get("quote_info").cloned().unwrap_or_default();
     let field = |name: &str| info.get(name).cloned().unwrap_or_default();
@@ -283,7 +284,7 @@ fn describe_evidence(id: &str, record: &Value) -> Quote {
     }
 }
 
-/// Reads the launch measurement from the evidence itself, in hexadecimal.
+/// Extracts the hex-encoded launch measurement from the raw evidence.
 fn measurement(info: &Value) -> Option<String> {
     let raw = BASE64_STANDARD.decode(info.text("quote")?).ok()?;
     match info.text("format")? {
@@ -291,13 +292,13 @@ fn measurement(info: &Value) -> Option<String> {
             let evidence: Value = serde_json::from_slice(&raw).ok()?;
             Some(hex::encode(evidence.text("measurement")?))
         }
-        // SEV-SNP ABI, attestation report: MEASUREMENT, 48 bytes at 0x90.
+        // The SEV-SNP ABI places the 48-byte MEASUREMENT field at offset 0x90 of the attestation report.
         "AMD_SEV_SNP_v1" => raw.get(0x90..0x90 + 48).map(hex::encode),
         _ => None,
     }
 }
 
-// Features of the reference that this node does not have. The endpoints respond like a reference node without any data.
+// Endpoints for Azure CGS features that cgs does not implement. They respond like an Azure CGS node that has no data.
 
 /// The resource limits for scripts, using CCF's field names.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -313,7 +314,8 @@ pub(crate) struct ScriptLimits {
     max_stack_size: usize,
 }
 
-/// `GET /node/js_metrics`: scripts are compiled for each call, and interpreters are not cached.
+/// `GET /node/js_metrics`: reports the script limits. No bytecode or cached interpreters are reported, because scripts
+/// are compiled for each call.
 pub(crate) fn js_metrics(context: &NodeContext, _: &Input) -> HandlerResult<ScriptLimits> {
     let tx = context.committed_tx();
     let stored = tx.base().get(tables::JS_RUNTIME_OPTIONS, &UNIT_KEY);
@@ -336,7 +338,8 @@ pub(crate) fn js_metrics(context: &NodeContext, _: &Input) -> HandlerResult<Scri
     with_tx_id(json(&limits), &tx)
 }
 
-/// `GET /node/index/strategies`: indexes are updated with each commit, not by asynchronous strategies.
+/// `GET /node/index/strategies`: always returns an empty list, because indexes are updated on each commit instead of by
+/// asynchronous strategies.
 pub(crate) fn index_strategies(_: &NodeContext, _: &Input) -> HandlerResult<Vec<Value>> {
     without_tx_id(json(&Vec::new()))
 }
@@ -346,7 +349,7 @@ pub(crate) fn remove_node(tx: &mut Tx, _: &handler::Caller, input: &Input) -> Re
     governance::nodes::remove(tx, input.param("node_id"))
 }
 
-// Transactions.
+// Transaction status endpoints.
 
 /// The status of a transaction.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -399,7 +402,7 @@ pub(crate) fn commit(context: &NodeContext, input: &Input) -> HandlerResult<Comm
     }))
 }
 
-/// Returns the first view of the requested history; `None` if none is requested.
+/// Returns the view at which the requested view history starts, or `None` if the query requests no history.
 fn requested_history(input: &Input, current: u64) -> Result<Option<u64>> {
     let wrong = |name: &str, text: &str| {
         ApiError::bad_request(CODE, format!("Unable to parse value '{text}' in parameter '{name}'"))

@@ -1,5 +1,5 @@
-//! OpenAPI 3.0 descriptions, generated from the route table. Schemas of bodies come from the types of the handlers, or, for
-//! handlers without types, from `openapi/components.json`.
+//! Generates OpenAPI 3.0 documents from the route table. Body schemas are derived from the handlers' types, or taken
+//! from `openapi/components.json` for untyped handlers.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +22,7 @@ use crate::api::{
     },
 };
 
-/// Parameters of all routes, and schemas of those whose handlers have no types.
+/// The parameter definitions for all routes, and the body schemas for routes with untyped handlers.
 const COMPONENTS: &str = include_str!("openapi/components.json");
 
 /// Descriptions of error responses, by status code.
@@ -57,7 +57,7 @@ const ERRORS: [(u16, &str); 13] = [
     ),
 ];
 
-/// The OpenAPI description of an actor. The components are the same for all.
+/// The OpenAPI document for one actor (`/app`, `/gov` or `/node`). All actors share the same components.
 #[derive(Serialize)]
 struct Document<'a> {
     components: &'a Value,
@@ -81,7 +81,7 @@ pub fn documents(table: &RouteTable) -> [String; 3] {
             paths,
             servers: json!([{ "url": "/" }]),
         };
-        // All names are strings, so this cannot fail.
+        // Serialisation cannot fail, because all map keys are strings.
         serde_json::to_string(&document).unwrap_or_default()
     })
 }
@@ -114,7 +114,7 @@ fn paths(table: &RouteTable, schemas: &mut SchemaGenerator, actor: Actor) -> Map
 }
 
 fn components(definitions: Map<String, Value>) -> Value {
-    // A test shows that it is valid JSON.
+    // A test checks that `COMPONENTS` is valid JSON.
     let mut components: Map<String, Value> = serde_json::from_str(COMPONENTS).unwrap_or_default();
     if let Some(Value::Object(schemas)) = components.get_mut("schemas") {
         schemas.extend(definitions);
@@ -236,7 +236,7 @@ fn responses(schemas: &mut SchemaGenerator, actor: Actor, route: &ApiRoute) -> V
     responses.into()
 }
 
-/// Returns the status codes of error responses: those of all routes of the kind, and the route's own.
+/// Returns the error status codes that a route can produce: the codes common to its kind of route, plus its own.
 fn errors(actor: Actor, route: &ApiRoute) -> BTreeSet<u16> {
     let mut all = BTreeSet::from([400, 408, 431, 503]);
     all.extend(route.operation.errors);
@@ -262,7 +262,7 @@ fn is_signed(route: &ApiRoute) -> bool {
     matches!(route.handler, RouteHandler::Signed(..))
 }
 
-/// Returns the content of a JSON body.
+/// Wraps a schema in an OpenAPI content object for `application/json`.
 fn of_schema(schema: Value) -> Value {
     json!({ "application/json": { "schema": schema } })
 }
@@ -271,7 +271,7 @@ fn reference(name: &str) -> Value {
     json!({ "$ref": format!("#/components/schemas/{name}") })
 }
 
-// Schemas of types.
+// Schema generation from Rust types.
 
 fn generator() -> SchemaGenerator {
     let mut settings = SchemaSettings::openapi3();
@@ -279,7 +279,7 @@ fn generator() -> SchemaGenerator {
     settings.into_generator()
 }
 
-/// Returns the schema of a body; `None` if the handler has no type for it.
+/// Returns the JSON schema for a body, or `None` if the handler has no type that describes it.
 fn schema(schemas: &mut SchemaGenerator, body: BodySchema) -> Option<Value> {
     match body {
         BodySchema::Message => None,
@@ -294,7 +294,7 @@ fn schema(schemas: &mut SchemaGenerator, body: BodySchema) -> Option<Value> {
     }
 }
 
-/// Adapts generated schemas to this API: an optional member is absent, never null.
+/// Adapts generated schemas to this API's conventions, in which an optional field is omitted and never null.
 #[derive(Debug, Clone)]
 struct Conventions;
 
@@ -321,7 +321,7 @@ impl Transform for Conventions {
     }
 }
 
-/// Describes a choice of names, which has a schema for each, as one list.
+/// Collapses a `oneOf` of string constants into a single `enum`, and merges the descriptions of the alternatives.
 fn join_names(schema: &mut Map<String, Value>) {
     let choices = schema.get("oneOf").and_then(Value::as_array).into_iter().flatten();
     let choices: Option<Vec<(String, &str)>> = choices
@@ -387,7 +387,7 @@ mod tests {
         RouteTable::new(routes::all().collect::<Vec<_>>().into_iter())
     }
 
-    /// The generated schemas.
+    /// Returns the schemas generated for all routes.
     fn definitions() -> Map<String, Value> {
         let mut schemas = generator();
         let table = table();
@@ -421,7 +421,8 @@ mod tests {
         }
     }
 
-    /// A name in both would hide one of the schemas; the generator numbers types of the same name.
+    /// A name that is both generated and listed in `components.json` would hide one of the two schemas. A trailing
+    /// digit means that the generator found two types with the same name.
     #[test]
     fn schemas_have_different_names() {
         let components: Value = serde_json::from_str(COMPONENTS).unwrap();

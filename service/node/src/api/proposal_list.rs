@@ -7,17 +7,17 @@ use kv::{State, Tx, TxId};
 use ledger::tables;
 use tokio::sync::Mutex;
 
-/// The serialized list of all proposals, until one of them changes.
+/// Caches the serialised list of all proposals until a proposal changes.
 ///
-/// Proposals are never deleted (D5), and anyone may request all of them. So the list is built once per change, for one
-/// caller while the others wait, on a separate thread; and all responses in transit share its text.
+/// Proposals are never deleted (D5), and any caller can request the whole list. The list is therefore built once per
+/// change, on a separate thread, while other callers wait. All in-flight responses share the same buffer.
 #[derive(Default)]
 pub(crate) struct ProposalListCache {
     known: Mutex<Option<(TxId, Bytes)>>,
 }
 
 impl ProposalListCache {
-    /// Returns the list on the state that `state` yields, with a transaction that read it.
+    /// Returns the proposal list for the state that `state` yields, along with a transaction on that state.
     pub(crate) async fn list(&self, state: impl FnOnce() -> State) -> Result<(Bytes, Tx)> {
         let mut known = self.known.lock().await;
         let state = state();

@@ -1,6 +1,6 @@
-//! The route table: method, path, authentication policies, handler and schemas of every endpoint.
+//! The route table, which lists every endpoint's method, path, authentication policies, handler and schemas.
 //!
-//! Path matching, 404 and 405 responses, the `allow` header and the OpenAPI descriptions are derived from it.
+//! Path matching, 404 and 405 responses, the `allow` header and the OpenAPI documents are all derived from this table.
 
 mod app;
 mod deprecated;
@@ -34,23 +34,19 @@ use crate::{config::OperatorFeature, execute::signed, server::http::HttpInterfac
 pub(super) use app::AUTHENTICATED;
 pub use matching::{Resource, RouteMatch, RouteTable};
 
-/// The HTTP methods of the route table.
+/// The HTTP methods that routes can use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RouteMethod {
-    /// `DELETE`
     Delete,
-    /// `GET`
     Get,
-    /// `HEAD`, where its answer differs from that to `GET`.
+    /// Used only by routes whose `HEAD` response differs from their `GET` response.
     Head,
-    /// `POST`
     Post,
-    /// `PUT`
     Put,
 }
 
 impl RouteMethod {
-    /// Returns the verb of a method; `None` if no route can have it.
+    /// Converts an HTTP method, or returns `None` if no route can use it.
     #[must_use]
     pub fn of(method: &Method) -> Option<Self> {
         Some(match *method {
@@ -63,7 +59,6 @@ impl RouteMethod {
         })
     }
 
-    /// The name of the method.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -76,49 +71,47 @@ impl RouteMethod {
     }
 }
 
-/// Handles a request in a transaction.
+/// A handler that runs in a transaction.
 pub type TxHandler = &'static (dyn Fn(&mut Tx, &Caller, &Input) -> Result<Output> + Send + Sync);
 
-/// Handles a request in a transaction, and answers with a `T`.
+/// A handler that runs in a transaction and responds with a `T`.
 pub type AnswersWith<T> = fn(&mut Tx, &Caller, &Input) -> Result<Output<T>>;
 
-/// Handles a request with the body `B` in a transaction, and answers with a `T`.
+/// A handler that runs in a transaction, takes a request body of type `B` and responds with a `T`.
 pub type Takes<B, T> = fn(&mut Tx, &Caller, Request<'_, B>) -> Result<Output<T>>;
 
-/// Handles a request in a transaction, with verified evidence, generated keys and the time.
+/// A handler that runs in a transaction and has access to verified evidence, generated keys and the current time.
 pub type AttestedHandler =
     &'static (dyn Fn(&mut Tx, &Caller, &Input, &mut AttestedContext) -> AttestedResult + Send + Sync);
 
-/// As [`Takes`], for an [`AttestedHandler`].
+/// An [`AttestedHandler`] that takes a request body of type `B` and responds with a `T`.
 pub type AttestedTakes<B, T> = fn(&mut Tx, &Caller, Request<'_, B>, &mut AttestedContext) -> AttestedResult<T>;
 
-/// Answers from the state of the node.
+/// A handler that responds from the node's state.
 pub type NodeHandler = &'static (dyn Fn(&NodeContext, &Input) -> HandlerResult + Send + Sync);
 
-/// As [`AnswersWith`], for a [`NodeHandler`].
+/// A [`NodeHandler`] that responds with a `T`.
 pub(crate) type NodeAnswers<T> = fn(&NodeContext, &Input) -> HandlerResult<T>;
 
-/// Answers from the state of the node, after waiting for a commit, the disk or another thread.
+/// An asynchronous handler that responds from the node's state, and may wait for a commit, the disk or another thread.
 pub type WaitingHandler = for<'a> fn(WaitingRequest<'a>) -> Answering<'a>;
 
-/// The response of a [`WaitingHandler`], once it is there.
+/// The future returned by a [`WaitingHandler`].
 pub type Answering<'a> = Pin<Box<dyn Future<Output = HandlerResult> + Send + 'a>>;
 
-/// A request to a [`WaitingHandler`].
+/// The arguments passed to a [`WaitingHandler`].
 pub struct WaitingRequest<'a> {
-    /// The node that answers.
     pub context: &'a NodeContext,
     /// The authenticated caller.
     pub caller: Caller,
-    /// Path parameters and query.
+    /// The path and query parameters.
     pub input: &'a Input,
-    /// The method.
     pub method: &'a Method,
-    /// The interface on which the request has arrived.
+    /// The interface on which the request arrived.
     pub interface: &'a HttpInterface,
 }
 
-/// The handler of a route, by how it is run.
+/// A route's handler. The variant determines how the dispatcher runs it.
 #[derive(Clone, Copy)]
 pub enum RouteHandler {
     /// Reads the committed state.
@@ -127,23 +120,23 @@ pub enum RouteHandler {
     Write(TxHandler),
     /// Verifies evidence or generates keys, writes, and releases the result once the transaction is committed.
     Attested(AttestedHandler),
-    /// Takes a request that a member has signed.
+    /// Handles a governance request signed by a member.
     Signed(signed::Kind, SignedBody),
-    /// Answers from the state of the node.
+    /// Responds from the node's state.
     Node(NodeHandler),
-    /// As `Node`, and may wait.
+    /// Responds from the node's state asynchronously.
     Waiting(WaitingHandler),
     /// Reads a receipt from the ledger.
     Receipt(ReceiptFormat),
-    /// Reads earlier writes of one key from the ledger.
+    /// Reads the write history of one key from the ledger.
     History(&'static HistoryEndpoint),
-    /// Reads any committed transactions from the ledger.
+    /// Reads arbitrary committed transactions from the ledger.
     Ledger(LedgerHandler),
     /// Serves ledger files, or redirects to them.
     File(FileEndpoint),
-    /// Takes a node into the service.
+    /// Handles a request from a node that is joining the service.
     Join(JoinEndpoint),
-    /// Streams the writes of one key as server-sent events.
+    /// Streams the writes to one key as server-sent events.
     Stream(&'static HistoryEndpoint),
 }
 
@@ -161,40 +154,40 @@ impl RouteHandler {
     }
 }
 
-/// The body of a signed request.
+/// The body format of a signed request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SignedBody {
-    /// The COSE_Sign1 message.
+    /// A bare COSE_Sign1 message.
     Message,
-    /// JSON with the message, and with the personal values that the proposal has digests of.
+    /// A JSON object containing the COSE_Sign1 message and the personal data that the proposal refers to by digest.
     WithPersonalData,
 }
 
-/// What a response guarantees.
+/// The consistency and durability guarantee that a route's response provides.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Guarantee {
-    /// The writes are committed.
+    /// The request's writes are committed before the response is sent.
     Committed,
-    /// The writes are committed, and so is the record of the release.
+    /// Both the request's writes and the key release record are committed before the response is sent.
     ReleaseCommitted,
-    /// It has the last committed state.
+    /// The response reflects the latest committed state.
     LastState,
-    /// It has the effect that a proposal would have on the last committed state.
+    /// The response shows the effect that a proposal would have on the latest committed state.
     Preview,
-    /// It has the state of the node.
+    /// The response reflects this node's current state.
     NodeState,
-    /// A snapshot will be written.
+    /// A snapshot has been requested, but is written after the response is sent.
     SnapshotRequested,
-    /// It has committed transactions from the ledger, which may have to be indexed first.
+    /// The response contains committed transactions from the ledger, which may need to be indexed first.
     Ledger,
-    /// It has complete files.
+    /// The response contains only complete files.
     CompleteFiles,
-    /// It has committed writes, as they happen.
+    /// The response streams writes as they are committed.
     Stream,
 }
 
 impl Guarantee {
-    /// Returns the guarantee in words.
+    /// Returns the description of the guarantee that appears in the OpenAPI documents.
     #[must_use]
     pub fn text(self) -> &'static str {
         match self {
@@ -218,76 +211,79 @@ impl Guarantee {
     }
 }
 
-// Who may call a route.
+// Route access control.
 
-/// Callers that a route serves after a restart, until the members have confirmed it (D31).
+/// The callers that a route serves after a restart, until the members confirm the restart (D31).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ServedAfterRestart {
-    /// For reads, governance and the state of the node.
+    /// All callers are served. Used for reads, governance and node state.
     Everyone,
-    /// For reads of members and users that also report to clean rooms, which have no credentials.
+    /// Only authenticated callers are served. Used for reads that members and users share with clean rooms, which send
+    /// no credentials.
     Authenticated,
-    /// For changes by the application, and for all that clean rooms get or are told.
+    /// No callers are served. Used for application writes, and for anything that releases secrets or information to
+    /// clean rooms.
     Nobody,
 }
 
-/// What a route offers under members-only governance (D51) to a caller that has not signed in as a member or registered user.
+/// The access that a route gives under members-only governance (D51) to a caller that has not signed in as a member or
+/// registered user.
 #[derive(Clone, Copy, Default)]
 pub enum AnonymousAccess {
-    /// Nothing.
+    /// Anonymous callers are rejected.
     #[default]
     Private,
-    /// The handler verifies a proof in the request: attestation evidence, a signature or the key of a node.
+    /// Anonymous callers are admitted because the handler verifies a proof in the request: attestation evidence, a
+    /// signature or a node's key.
     WithProof,
-    /// The whole response, which clients need to find, assess or verify the service.
+    /// Anonymous callers receive the full response, because clients need it to find, assess or verify the service.
     Public,
-    /// The response of this handler, which omits what verification does not need.
+    /// Anonymous callers are served by this alternative handler, which omits anything that verification does not need.
     Reduced(NodeHandler),
 }
 
-/// Effect that the features in the configuration of an interface have on its callers.
+/// How the operator features enabled on an interface affect access to a route.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OperatorAccess {
-    /// None.
+    /// Operator features have no effect on the route.
     Fixed,
-    /// With this feature, the route is open to everyone.
+    /// Enabling this feature opens the route to all callers.
     OpenedBy(OperatorFeature),
-    /// Without this feature, the interface does not have the route.
+    /// The route exists only on interfaces that enable this feature.
     Requires(OperatorFeature),
 }
 
 /// One row of the route table.
 #[derive(Clone)]
 pub struct ApiRoute {
-    /// The actors under which the path is served.
+    /// The actors (path prefixes such as `/app`) under which the route is served.
     pub actors: &'static [Actor],
-    /// The method.
     pub verb: RouteMethod,
-    /// The path after the actor. `{name}` matches the rest of a segment, up to the text that follows it.
+    /// The path after the actor prefix. A `{name}` placeholder matches the rest of its segment, up to any literal text
+    /// that follows it.
     pub path: &'static str,
     /// The authentication policies, in the order in which they are tried; empty for anonymous access.
     pub policies: &'static [AuthnPolicy],
-    /// What callers get without signing in under members-only governance, if `policies` admit them at all.
+    /// The access that anonymous callers have under members-only governance, provided that `policies` admits them at
+    /// all.
     pub anonymous: AnonymousAccess,
-    /// Whom it serves until the members have confirmed a restart. Only handlers that write can refuse others.
+    /// The callers served until the members confirm a restart. Only routes with a write handler can enforce a
+    /// restriction.
     pub after_restart: ServedAfterRestart,
-    /// How the configuration of the interface changes who may call.
     pub operator_access: OperatorAccess,
-    /// The oldest version of the governance API with this route; `None` for unversioned APIs.
+    /// The oldest governance API version that includes this route, or `None` for unversioned APIs.
     pub since: Option<ApiVersion>,
     /// Whether the route is served before the service is open.
     pub served_while_closed: bool,
     /// Whether an `accept` header that excludes JSON is refused with 406.
     pub json: bool,
-    /// Whether the handler reads the state of the primary, not that of the node that is asked.
+    /// Whether the handler must read the primary's state instead of the state of the node that received the request.
     pub on_primary: bool,
-    /// What a response guarantees.
     pub guarantee: Guarantee,
-    /// The purpose, in one sentence.
+    /// A one-sentence summary of the route for the OpenAPI documents.
     pub summary: &'static str,
-    /// The schemas of requests and responses.
+    /// The request and response schemas.
     pub operation: Operation,
-    /// The handler.
     pub handler: RouteHandler,
 }
 
@@ -312,7 +308,7 @@ impl ApiRoute {
         }
     }
 
-    /// Returns a route whose response has the type that the handler returns.
+    /// Creates a route whose response schema is derived from the handler's return type.
     fn answers<T: Described>(
         actors: &'static [Actor],
         verb: RouteMethod,
@@ -320,7 +316,7 @@ impl ApiRoute {
         kind: fn(TxHandler) -> RouteHandler,
         handler: impl Fn(&mut Tx, &Caller, &Input) -> Result<Output<T>> + Send + Sync + 'static,
     ) -> Self {
-        // The table lives as long as the process.
+        // Leaking the handler is fine, because the route table lives as long as the process.
         let handler = Box::leak(Box::new(move |tx: &mut Tx, caller: &Caller, input: &Input| {
             handler(tx, caller, input).map(Output::untyped)
         }));
@@ -329,7 +325,7 @@ impl ApiRoute {
         route
     }
 
-    /// Returns a route whose request and response have the types in the signature of the handler.
+    /// Creates a route whose request and response schemas are derived from the handler's signature.
     fn takes<B: DeserializeOwned + JsonSchema + 'static, T: Described>(
         actors: &'static [Actor],
         verb: RouteMethod,
@@ -343,7 +339,8 @@ impl ApiRoute {
         route
     }
 
-    /// As [`Self::answers`], for a read of the state of the node.
+    /// Creates a `GET` route that reads the node's state. The response schema is derived from the handler's return
+    /// type.
     fn tells<T: Described>(actors: &'static [Actor], path: &'static str, handler: NodeAnswers<T>) -> Self {
         let handler = Box::leak(Box::new(move |context: &NodeContext, input: &Input| {
             handler(context, input).map(ApiReply::untyped)
@@ -356,13 +353,13 @@ impl ApiRoute {
         self
     }
 
-    /// Serves everybody, even under members-only governance.
+    /// Makes the route available to all callers, even under members-only governance.
     const fn public(mut self) -> Self {
         self.anonymous = AnonymousAccess::Public;
         self
     }
 
-    /// Under members-only governance, serves callers that have not signed in with another handler.
+    /// Sets an alternative handler for anonymous callers under members-only governance.
     const fn public_part(mut self, handler: NodeHandler) -> Self {
         self.anonymous = AnonymousAccess::Reduced(handler);
         self
@@ -404,99 +401,101 @@ impl ApiRoute {
         self
     }
 
-    /// Query parameters and headers.
+    /// Declares the route's query parameters and headers.
     const fn query(mut self, parameters: &'static [&'static str]) -> Self {
         self.operation.parameters = parameters;
         self
     }
 
-    /// A request body with this schema, for handlers without its type.
+    /// Declares the request body schema by name, for handlers without a typed body.
     const fn request(mut self, schema: &'static str) -> Self {
         self.operation.request = Some(BodySchema::Named(schema));
         self
     }
 
-    /// A request body with the evidence of a clean room, which authenticated callers leave out.
+    /// Declares a request body that carries a clean room's evidence. Authenticated callers omit the body.
     const fn optional_evidence(mut self) -> Self {
         self.operation.request = Some(BodySchema::Named("Evidence"));
         self.operation.request_is_optional = true;
         self.with_proof()
     }
 
-    /// A release to a clean room: the request has evidence and a key, for which the response is encrypted.
+    /// Declares the route as a key release to a clean room. The request carries evidence and a public key, and the
+    /// response is encrypted to that key.
     const fn released(self) -> Self {
         self.request("AttestedRequest").response("Wrapped").with_proof()
     }
 
-    /// A JSON response with this schema, for handlers without its type.
+    /// Declares the JSON response schema by name, for handlers without a typed response.
     const fn response(mut self, schema: &'static str) -> Self {
         self.operation.response = Some(BodySchema::Named(schema));
         self
     }
 
-    /// A JSON response of the type `T`, for handlers whose signature has no type for it.
+    /// Declares a JSON response of type `T`, for handlers whose signature does not specify the type.
     fn responds<T: Described>(mut self) -> Self {
         self.operation.response = Some(BodySchema::Of(T::schema));
         self
     }
 
-    /// A response that is not JSON.
+    /// Declares the content type of a non-JSON response.
     const fn content_type(mut self, content_type: &'static str) -> Self {
         self.operation.content_type = Some(content_type);
         self
     }
 
-    /// An empty response with status 204.
+    /// Declares an empty response with status 204.
     const fn no_content(mut self) -> Self {
         self.operation.status = 204;
         self
     }
 
-    /// A redirect.
+    /// Declares that the route responds with a 308 redirect.
     const fn redirect(mut self) -> Self {
         self.operation.status = 308;
         self
     }
 
-    /// A response that exists only after a while: until then, a redirect to it.
+    /// Declares that the route responds with status `success` if the result is ready, and otherwise redirects to it
+    /// with status `redirect`.
     const fn or_redirect(mut self, success: u16, redirect: u16) -> Self {
         self.operation.status = success;
         self.operation.redirect = Some(redirect);
         self
     }
 
-    /// A request body that is a COSE message.
+    /// Declares that the request body is a COSE message.
     const fn message(mut self) -> Self {
         self.operation.request = Some(BodySchema::Message);
         self
     }
 
-    /// Status codes of errors beyond those that follow from the kind of route.
+    /// Declares error status codes in addition to those implied by the kind of route.
     const fn errors(mut self, statuses: &'static [u16]) -> Self {
         self.operation.errors = statuses;
         self
     }
 
-    /// Answers from the state of the primary.
+    /// Requires the route to be served from the primary's state.
     const fn on_primary(mut self) -> Self {
         self.on_primary = true;
         self
     }
 
-    /// Sets a guarantee that does not follow from the kind of handler.
+    /// Overrides the guarantee implied by the kind of handler.
     const fn guarantee(mut self, guarantee: Guarantee) -> Self {
         self.guarantee = guarantee;
         self
     }
 
-    /// Returns whether members-only governance refuses callers that the route's own policies would admit without signing in.
+    /// Returns whether members-only governance rejects anonymous callers that the route's own policies would admit.
     #[must_use]
     pub fn is_closed_by_members_only(&self) -> bool {
         let admits_anonymous = self.policies.is_empty() || self.policies.contains(&AuthnPolicy::NoAuth);
         admits_anonymous && matches!(self.anonymous, AnonymousAccess::Private)
     }
 
-    /// Returns whether a request is refused until the members have confirmed a restart (D31).
+    /// Returns whether `caller` is rejected until the members confirm a restart (D31).
     #[must_use]
     pub fn awaits_members(&self, caller: &Caller) -> bool {
         match self.after_restart {
@@ -506,7 +505,8 @@ impl ApiRoute {
         }
     }
 
-    /// Returns whether a request changes something. Then only the primary can answer, and the response is sent in any case.
+    /// Returns whether the route modifies state. Only the primary can handle such a request, and its response is sent
+    /// even if the response memory is exhausted.
     #[must_use]
     pub fn writes(&self) -> bool {
         matches!(
@@ -515,14 +515,14 @@ impl ApiRoute {
         )
     }
 
-    /// Returns whether only the primary can answer: it writes, and knows the nonces that it has issued.
+    /// Returns whether only the primary can handle the route. Only the primary can write, and only the primary knows
+    /// which nonces it has issued.
     #[must_use]
     pub fn needs_primary(&self) -> bool {
         self.on_primary || self.writes()
     }
 }
 
-/// Returns all routes.
 pub fn all() -> impl Iterator<Item = &'static ApiRoute> {
     static ALIASES: LazyLock<Vec<ApiRoute>> = LazyLock::new(deprecated::routes);
     [
@@ -541,40 +541,42 @@ pub fn all() -> impl Iterator<Item = &'static ApiRoute> {
     .flatten()
 }
 
-/// The schema of a JSON body.
+/// The source of a request or response body's schema.
 #[derive(Debug, Clone, Copy)]
 pub enum BodySchema {
-    /// Generated from a type in the signature of the handler; `None` if that does not describe the body.
+    /// Generated from a type in the handler's signature. The function returns `None` if that type does not describe the
+    /// body.
     Of(fn(&mut SchemaGenerator) -> Option<Schema>),
-    /// Written by hand, in `openapi/components.json`.
+    /// The name of a schema defined in `openapi/components.json`.
     Named(&'static str),
     /// A COSE_Sign1 message.
     Message,
 }
 
-/// Requests and responses of a route, for the OpenAPI description. Parameters are named as in `openapi/components.json`.
+/// A route's request and response metadata for the OpenAPI documents. Parameter names refer to
+/// `openapi/components.json`.
 #[derive(Debug, Clone, Copy)]
 pub struct Operation {
     /// Query parameters and headers.
     pub parameters: &'static [&'static str],
     /// The schema of the request body, if the route reads one.
     pub request: Option<BodySchema>,
-    /// Whether authenticated callers may leave out the body.
+    /// Whether authenticated callers may omit the request body.
     pub request_is_optional: bool,
-    /// The status code of success.
+    /// The status code of a successful response.
     pub status: u16,
-    /// The status code of a redirect to the response, if that may not be there yet.
+    /// The status code of the redirect that is sent if the result may not be ready yet.
     pub redirect: Option<u16>,
     /// The schema of a JSON response.
     pub response: Option<BodySchema>,
     /// The content type of a response that is not JSON.
     pub content_type: Option<&'static str>,
-    /// Status codes of errors beyond those that follow from the kind of route.
+    /// Error status codes in addition to those implied by the kind of route.
     pub errors: &'static [u16],
 }
 
 impl Operation {
-    /// No parameters, no request body, and an empty response with status 200.
+    /// An operation with no parameters, no request body and an empty 200 response.
     const EMPTY: Self = Self {
         parameters: &[],
         request: None,

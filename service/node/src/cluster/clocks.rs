@@ -1,7 +1,7 @@
-//! Compares the clock of this machine with those of the other nodes.
+//! Compares this machine's clock with the clocks of the other nodes.
 //!
-//! What the primary writes counts for all nodes: certificates, and the times by which contracts end. So it goes by the clocks of the
-//! majority, and one wrong clock costs nothing.
+//! The times that the primary writes, such as certificate validity and contract expiry, apply to all nodes. The primary
+//! therefore uses the majority's time, so that a single wrong clock does no harm.
 
 use std::time::Duration;
 
@@ -13,13 +13,13 @@ use super::{
 };
 use crate::{clock, execute::executor::Executor, server::http::stopped};
 
-/// How often the clocks are compared.
+/// Interval between clock comparisons.
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// Timeout of a question to another node.
+/// Timeout for reading another node's clock.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Compares the clocks of the nodes.
+/// Background task that compares this node's clock with the rest of the cluster.
 #[derive(Clone)]
 pub(crate) struct Clocks {
     pub(crate) links: Links,
@@ -28,7 +28,7 @@ pub(crate) struct Clocks {
 }
 
 impl Clocks {
-    /// Runs until `stop` holds `true`.
+    /// Compares clocks periodically until `stop` becomes `true`.
     pub(crate) async fn run(self, mut stop: watch::Receiver<bool>) {
         loop {
             self.compare().await;
@@ -39,8 +39,8 @@ impl Clocks {
         }
     }
 
-    /// Asks all other nodes, and corrects the clock of this one if most of them agree on another time. A correction stays until a
-    /// majority agrees again.
+    /// Reads the clocks of all other nodes, and corrects this node's clock if a majority agrees on a different time. If
+    /// no majority agrees, the current correction stays in place.
     pub(crate) async fn compare(&self) {
         let state = self.executor.state();
         let mut asked = JoinSet::new();

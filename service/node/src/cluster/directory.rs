@@ -1,4 +1,4 @@
-//! The nodes of the service: where they are, and which of them may call this one.
+//! The node directory, which tracks the address of each node and which nodes may connect to this one.
 
 pub(crate) mod own_record;
 
@@ -19,21 +19,24 @@ use serde_json::Value;
 
 use crate::{config::Address, keys::keystore::Identity};
 
-/// The nodes in the committed state of this node. While a node joins, those that the service has named.
+/// The nodes recorded in this node's committed state. While this node is joining, the directory holds the list that the
+/// service supplied instead.
 #[derive(Default)]
 pub(crate) struct NodeDirectory {
     replica: OnceLock<Replica>,
     known: ArcSwap<Known>,
-    /// Addresses at which any of the other nodes may answer, beside those in the ledger.
+    /// Additional addresses, not recorded in the ledger, at which any of the other nodes may be reachable.
     hints: ArcSwap<Vec<String>>,
 }
 
-/// The nodes at one time.
+/// A snapshot of the known nodes.
 #[derive(Debug, Default)]
 struct Known {
-    /// Last changes of the nodes and of the service; `None` before this node has read them from its state.
+    /// IDs of the transactions that last changed the node table and the service record. `None` until the snapshot has
+    /// been read from this node's own state.
     changed: Option<(TxId, TxId)>,
-    /// The last transaction of the state that these nodes come from, if that is later than the state of this node.
+    /// The last transaction of the state from which this node list was taken, if that state is ahead of this node's
+    /// own.
     since: TxId,
     own: String,
     service: Option<Certificate>,
@@ -41,21 +44,21 @@ struct Known {
     others: BTreeMap<String, Node>,
 }
 
-/// The status of a node in the ledger.
+/// A node's status as recorded in the ledger.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// Waits to be trusted.
+    /// The node is waiting to be trusted.
     Pending,
-    /// Belongs to the group.
+    /// The node belongs to the Raft group.
     Trusted,
-    /// Has to leave the group.
+    /// The node has been retired and must leave the Raft group.
     Retired,
-    /// Has left the group, as the ledger records (`retired_committed`).
+    /// The ledger records that the node has left the Raft group (`retired_committed`).
     Left,
 }
 
 impl Standing {
-    /// Reads it from a record in `nodes.info`; `None` if that is invalid.
+    /// Reads the status from a `nodes.info` record. Returns `None` if the record is invalid.
     pub(crate) fn of(record: &Value) -> Option<Self> {
         match record.text("status")? {
             "Pending" => Some(Self::Pending),
@@ -73,17 +76,18 @@ struct Node {
     standing: Standing,
 }
 
-/// Returns the record of a node; `None` if a state has none, or a damaged one.
+/// Returns a node's record, or `None` if it is missing from `state` or corrupt.
 pub(crate) fn record(state: &State, node_id: &str) -> Option<Value> {
     serde_json::from_slice(&state.get(tables::NODES_INFO, node_id.as_bytes())?.value).ok()
 }
 
-/// Returns the status of a node; `None` without a valid record.
+/// Returns a node's status, or `None` if the node has no valid record.
 pub(crate) fn standing(state: &State, node_id: &str) -> Option<Standing> {
     Standing::of(&record(state, node_id)?)
 }
 
-/// Returns the ids and records of all nodes. A damaged record is null, so that the other nodes are still found.
+/// Returns the ID and record of every node. A corrupt record is returned as null, so that the other nodes are still
+/// listed.
 pub(crate) fn records(state: &State) -> impl Iterator<Item = (String, Value)> {
     state.iter(tables::NODES_INFO).map(|(id, stored)| {
         let record = serde_json::from_slice(&stored.value).unwrap_or_default();
@@ -91,12 +95,12 @@ pub(crate) fn records(state: &State) -> impl Iterator<Item = (String, Value)> {
     })
 }
 
-/// Returns the nodes that a state trusts, with their records.
+/// Returns the ID and record of every trusted node.
 pub(crate) fn trusted(state: &State) -> impl Iterator<Item = (String, Value)> {
     records(state).filter(|(_, record)| Standing::of(record) == Some(Standing::Trusted))
 }
 
-/// Returns the other nodes in a state that have not left the service: id and address.
+/// Returns the ID and address of every trusted or retired node, other than `own`, that has not yet left the service.
 pub(crate) fn others<'a>(state: &'a State, own: &'a str) -> impl Iterator<Item = (String, String)> + 'a {
     let others = records(state).filter(move |(id, _)| id != own);
     others.filter_map(|(id, record)| {
@@ -105,7 +109,7 @@ pub(crate) fn others<'a>(state: &'a State, own: &'a str) -> impl Iterator<Item =
     })
 }
 
-/// Returns the addresses of a node for other nodes, as recorded in a state.
+/// Returns a node's bind and published addresses for node-to-node traffic, as recorded in `state`.
 pub(crate) fn node_to_node(state: &State, node_id: &str) -> Option<Address> {
     let record = record(state, node_id)?;
     let interface = record.get("node_to_node_interface")?;
@@ -117,7 +121,7 @@ pub(crate) fn node_to_node(state: &State, node_id: &str) -> Option<Address> {
 }
 
 impl NodeDirectory {
-    /// Sets the identity of this node, and the nodes (id and address) that it knows until its own state has reached transaction
+    /// Sets this node's identity, and the nodes (ID and address) to use until its own state reaches transaction
     /// `since`.
     pub(crate) fn expect(&self, identity: &Identity, nodes: impl IntoIterator<Item = (String, String)>, since: TxId) {
         let node = |(id, address)| {
@@ -139,23 +143,22 @@ impl NodeDirectory {
         }));
     }
 
-    /// Sets the addresses at which any of the other nodes may answer, beside those in the ledger.
+    /// Sets additional addresses, not recorded in the ledger, at which any of the other nodes may be reachable.
     pub(crate) fn look_also_at(&self, hints: Vec<String>) {
         self.hints.store(Arc::new(hints));
     }
 
-    /// Returns whether the identity of this node is set.
     pub(crate) fn has_identity(&self) -> bool {
         !self.known.load().own.is_empty()
     }
 
-    /// Reads the nodes from the committed state of this replica from now on.
+    /// Switches the directory to reading nodes from the committed state of `replica`.
     pub(crate) fn attach(&self, replica: &Replica) {
-        // A node has one replica.
+        // The replica is set only once per node, so any later call is ignored.
         let _ = self.replica.set(replica.clone());
     }
 
-    /// Returns whether the committed state names a node as trusted.
+    /// Returns whether the committed state lists another node as trusted.
     pub(crate) fn trusts(&self, node_id: &str) -> bool {
         self.known()
             .others
@@ -171,7 +174,7 @@ impl NodeDirectory {
         let committed = replica.committed();
         let state = &committed.state;
         let changed = (state.changed(tables::NODES_INFO), state.changed(tables::SERVICE_INFO));
-        // A node that joins may have an old state at first, which does not name it.
+        // A joining node may start from an old state that does not list it yet.
         if known.changed == Some(changed)
             || state.tx_id().seqno < known.since.seqno
             || state.get(tables::NODES_INFO, known.own.as_bytes()).is_none()
@@ -201,7 +204,8 @@ impl Known {
         }
     }
 
-    /// Returns whether the service has endorsed the key of a node. Certificates of earlier services are signed by it, too.
+    /// Returns whether `certificate` is a node certificate issued by the service. Certificates of previous services are
+    /// also signed by the service, so CA certificates are excluded.
     fn endorses(&self, certificate: &[u8]) -> bool {
         let (Some(service), Ok(certificate)) = (&self.service, Certificate::from_der(certificate)) else {
             return false;
@@ -211,7 +215,7 @@ impl Known {
 }
 
 impl Node {
-    /// Reads a record. A damaged one is treated as that of a retired node.
+    /// Parses a node record. A corrupt record is treated as a node that has retired and left.
     fn of(record: &Value) -> Self {
         let address = record
             .pointer("/node_to_node_interface/published_address")
@@ -224,7 +228,7 @@ impl Node {
 }
 
 impl Directory for NodeDirectory {
-    /// A node without others accepts no connection.
+    /// Returns `None` if there are no other nodes, so that a lone node accepts no connections.
     fn service(&self) -> Option<ServiceId> {
         let known = self.known();
         let key = known
@@ -240,7 +244,7 @@ impl Directory for NodeDirectory {
         })
     }
 
-    /// A retired node is still told that it has left.
+    /// Retired nodes remain reachable, so that they can learn that they have left the cluster.
     fn addresses(&self, node_id: &str) -> Vec<String> {
         let known = self.known();
         let node = known.others.get(node_id);
@@ -252,8 +256,8 @@ impl Directory for NodeDirectory {
         std::iter::once(&node.address).chain(others).cloned().collect()
     }
 
-    /// This node may lag, and the majority may depend on a node that it does not know yet: an endorsement by the service
-    /// proves that this one is trusted.
+    /// Also admits an unknown node whose certificate the service has endorsed, which proves that the node is trusted.
+    /// This node may be lagging, and the quorum may depend on a node that it does not know yet.
     fn admits(&self, node_id: &str, certificate: &[u8]) -> bool {
         let known = self.known();
         match known.others.get(node_id).map(|node| node.standing) {
@@ -281,7 +285,7 @@ mod tests {
         SigningKey::generate(Curve::P384).unwrap()
     }
 
-    /// Returns the nodes of a state with these records.
+    /// Builds a directory snapshot from a state that contains the given node records.
     fn read(records: &[(&str, Value)], before: &Known) -> Known {
         let mut state = State::default();
         let mut writes = WriteSet::default();

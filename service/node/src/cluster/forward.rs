@@ -1,5 +1,5 @@
-//! Requests that only the primary can answer: other nodes forward them, and vouch for the client's certificate, or redirect the
-//! client.
+//! Handles requests that only the primary can serve. Other nodes either forward the request and vouch for the client's
+//! certificate, or redirect the client.
 
 mod encoding;
 
@@ -29,28 +29,29 @@ use crate::{
 };
 use encoding::{RequestHead, ResponseHead};
 
-/// How long a request waits for a primary. The nodes elect another one within two seconds.
+/// Maximum time that a request waits for a primary. The cluster elects a new primary within two seconds.
 const FIND_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Pause before a request is sent to the same primary again.
+/// Delay before a request is retried on the same primary.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// How long the primary may take unless configured. Scripts of governance wait for each other.
+/// Default timeout for the primary's response. It is long because governance scripts queue behind each other.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// How long an answer waits until this node has applied its transaction, so that the client can read what it wrote.
+/// Maximum time that a response is held back until this node has applied its transaction, so that the client can read
+/// its own writes.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long the primary may take to fetch the keys of token issuers. It ends earlier by itself.
+/// Timeout for the primary to fetch token issuer keys. The primary's own fetch times out sooner.
 const KEYS_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// The newest transaction that a client knows.
+/// Request header that carries the newest transaction ID that the client has seen.
 const SEEN: &str = "x-cgs-seen";
 
-/// How long a read waits for the transaction that its client has seen, and for the word of the primary.
+/// Maximum time that a read waits for the transaction that its client has seen, and for the primary to report its last
+/// commit.
 const SEEN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Forwards requests to the primary.
 pub(crate) struct Forwarder {
     links: Links,
     replica: Replica,
@@ -70,18 +71,17 @@ impl Forwarder {
         }
     }
 
-    /// Returns whether this node is the primary.
     pub(crate) fn is_primary(&self) -> bool {
         self.view.borrow().leader.as_ref() == Some(&self.own)
     }
 
-    /// Returns whether the service has other nodes.
+    /// Returns whether the cluster contains any node other than this one.
     pub(crate) fn has_others(&self) -> bool {
         let view = self.view.borrow();
         view.voters.iter().chain(&view.learners).any(|node| *node != self.own)
     }
 
-    /// Begins the search for a primary that answers a request.
+    /// Starts a time-limited search for a primary to handle one request.
     pub(crate) fn search(&self) -> Search {
         Search {
             view: self.view.clone(),
@@ -90,11 +90,12 @@ impl Forwarder {
         }
     }
 
-    /// Has the primary answer a request, unless this node is the primary: forwards the request, or redirects the client if that
-    /// is possible and the configuration of the interface says so.
+    /// Sends a request to the primary, unless this node is the primary. The client is redirected if `may_redirect` is
+    /// set and the interface is configured for redirects. Otherwise the request is forwarded.
     ///
     /// # Errors
-    /// 503 `PrimaryNotFound` if nothing was done; 503 `TransactionReplicationFailed` if the outcome is unknown.
+    /// Returns 503 `PrimaryNotFound` if the request was not processed, or 503 `TransactionReplicationFailed` if its
+    /// outcome is unknown.
     pub(crate) async fn forward(
         &self,
         request: &HttpRequest,
@@ -126,7 +127,7 @@ impl Forwarder {
                 Err(error) => error,
             };
             tracing::debug!(%error, "failed to forward a request");
-            // Without an answer, only requests that change nothing are repeated.
+            // If the request may have been delivered but no response arrived, retry it only if its method is safe.
             if !error.is_undelivered() && !request.method.is_safe() {
                 return Err(unknown_outcome(&error));
             }
@@ -134,19 +135,19 @@ impl Forwarder {
         }
     }
 
-    /// Waits until this node has applied the transaction that a client has seen on another one, so that a read does not go
+    /// Waits until this node has applied the transaction that the client saw on another node, so that reads never go
     /// back in time.
     ///
     /// # Errors
-    /// 503 `NodeBehind` if this node lags. If the primary has no such transaction either, the read is answered, and the
-    /// client finds out that the service was put back.
+    /// Returns 503 `NodeBehind` if this node is lagging. If the primary does not have the transaction either, the read
+    /// is served, so that the client can detect that the service was rolled back.
     pub(crate) async fn catch_up(&self, headers: &HeaderMap) -> Result {
         let seen = headers.get(SEEN).and_then(|id| id.to_str().ok()?.parse::<TxId>().ok());
         let Some(seen) = seen.filter(|seen| self.committed() < *seen) else {
             return Ok(());
         };
         let is_current = if self.is_primary() {
-            // It may have been deposed without knowing it.
+            // This node may have been deposed as primary without knowing it, so confirm its leadership.
             timeout(SEEN_TIMEOUT, self.replica.read_linearizable())
                 .await
                 .is_ok_and(|confirmed| confirmed.is_ok())
@@ -161,7 +162,8 @@ impl Forwarder {
         Err(ApiError::new(503, "NodeBehind", text).with_header("retry-after", "1"))
     }
 
-    /// Has the primary fetch the keys of token issuers, and waits until this node has them.
+    /// Asks the primary to fetch the keys of the given token issuers, and waits until they have been replicated to this
+    /// node.
     pub(crate) async fn fetch_keys(&self, issuers: &[String]) {
         let primary = self.view.borrow().leader.clone();
         let (Some(primary), Ok(list)) = (primary, serde_json::to_vec(issuers)) else {
@@ -176,7 +178,7 @@ impl Forwarder {
         };
         let last = std::str::from_utf8(&answer).ok().and_then(|id| id.parse::<TxId>().ok());
         if let Some(last) = last {
-            // The caller reads the keys that are known by then.
+            // On timeout, the caller proceeds with whichever keys are available.
             let _ = timeout(APPLY_TIMEOUT, self.replica.wait_for_commit(last.seqno)).await;
         }
     }
@@ -191,25 +193,26 @@ impl Forwarder {
         self.links.ask(&primary, COMMITTED, SEEN_TIMEOUT).await
     }
 
-    /// Decodes the answer, and waits until this node has applied the transaction that it names.
+    /// Decodes the primary's response, and waits until this node has applied the transaction that the response reports.
     async fn finish(&self, answer: Bytes) -> Result<HttpResponse> {
         let (ResponseHead { status, headers }, body) = encoding::decode_response(&answer)?;
         let tx_id = headers
             .get(&TRANSACTION_ID)
             .and_then(|id| id.to_str().ok()?.parse::<TxId>().ok());
         if let Some(tx_id) = tx_id {
-            // A client that reads from this node names the transaction, so it is not misled if this takes longer.
+            // A timeout is harmless. The client sends this transaction ID with its next read, so it cannot be given
+            // stale data.
             let _ = timeout(APPLY_TIMEOUT, self.replica.wait_for_commit(tx_id.seqno)).await;
         }
         Ok(relay(status, headers, body))
     }
 }
 
-/// The search for a primary that answers a request.
+/// The state of a time-limited search for a primary to handle one request.
 pub(crate) struct Search {
     view: watch::Receiver<GroupView>,
     deadline: Instant,
-    /// The term of the last primary.
+    /// The Raft term of the primary that was last tried.
     term: u64,
 }
 
@@ -224,10 +227,11 @@ impl Search {
         Ok(view.leader.clone().unwrap_or_default())
     }
 
-    /// Waits for another primary after one has failed, or shortly: a primary may be busy, or not know this node yet.
+    /// Waits after a failed attempt, until there is a new primary or for a short delay. Retrying the same primary can
+    /// succeed, because it may have been busy or may not have known this node yet.
     ///
     /// # Errors
-    /// The failure, if there is no time left.
+    /// Returns `failure` if the deadline has passed.
     pub(crate) async fn go_on(&mut self, failure: ApiError) -> Result {
         if Instant::now() >= self.deadline {
             return Err(failure);
@@ -240,15 +244,15 @@ impl Search {
     }
 }
 
-/// The outcome of forwarding a request.
 pub(crate) enum Forwarded {
-    /// The response of the primary, or a redirect to it.
+    /// The primary's response, or a redirect to the primary.
     Answered(HttpResponse),
-    /// This node is the primary, and answers itself.
+    /// This node is the primary and must handle the request itself.
     Own,
 }
 
-/// Answers an encoded request with a function that returns `None` if this node is not the primary.
+/// Decodes a forwarded request, runs the `answer` callback on it and encodes the response. The callback returns `None`
+/// if this node is not the primary.
 pub(crate) async fn answer<F: Future<Output = Option<HttpResponse>>>(
     call: Bytes,
     interface: Arc<HttpInterface>,
@@ -279,7 +283,8 @@ pub(crate) async fn answer<F: Future<Output = Option<HttpResponse>>>(
     encoding::response(parts.status, &parts.headers, &body).map_err(|why| Refusal::new(why.message))
 }
 
-/// The interface of requests that other nodes forward. These have checked the limits of the client's interface.
+/// Creates the internal interface for forwarded requests. The forwarding node has already enforced the limits of the
+/// client's interface.
 pub(crate) fn interface() -> Arc<HttpInterface> {
     let address = Address {
         bind: String::new(),
@@ -316,9 +321,9 @@ fn unknown_outcome(error: &PeerError) -> ApiError {
     ApiError::new(503, "TransactionReplicationFailed", text).with_header("retry-after", "2")
 }
 
-// Redirects, for interfaces with `redirections`.
+// Redirects, for interfaces that configure `redirections`.
 
-/// The nodes among which the target of a redirect is.
+/// The nodes from which a redirect target is chosen.
 struct Nodes<'a> {
     state: &'a State,
     primary: &'a str,
@@ -326,10 +331,10 @@ struct Nodes<'a> {
 }
 
 impl Nodes<'_> {
-    /// Returns the redirect of a request: the same path and query at the target.
+    /// Returns a redirect to the same path and query on `target`.
     ///
     /// # Errors
-    /// 503 `PrimaryNotFound` if no node has the role and the interface.
+    /// Returns 503 `PrimaryNotFound` if no node has the required role and interface.
     fn redirect(&self, target: &RedirectTarget, request: &HttpRequest) -> Result<HttpResponse> {
         let address = match target {
             RedirectTarget::Address(address) => address.clone(),
@@ -343,7 +348,7 @@ impl Nodes<'_> {
         Ok(empty(307, &[("location", format!("https://{address}{path}"))]))
     }
 
-    /// Returns the published address of an interface of a node with this role.
+    /// Returns the published address of `interface` on a node with the given role.
     fn address(&self, role: RedirectRole, interface: &str) -> Option<String> {
         match role {
             RedirectRole::Primary => primary::address_of(self.state, self.primary, interface),

@@ -1,4 +1,4 @@
-//! Connections to the other nodes: they carry messages of the raft group, and requests that the primary handles.
+//! Connections to the other nodes, which carry Raft messages and requests for the primary.
 
 use std::{
     pin::Pin,
@@ -18,49 +18,50 @@ use tokio::{net::TcpListener, sync::watch};
 use super::directory::NodeDirectory;
 use crate::{NodeError, clock, keys::keystore::Identity};
 
-/// Messages of the raft group.
+/// Call kind for Raft messages.
 const RAFT: &str = "raft";
-/// Requests that other nodes forward to the primary.
+/// Call kind for client requests that are forwarded to the primary.
 pub(super) const REQUEST: &str = "request";
-/// Questions for the last transaction that the primary has committed.
+/// Call kind that asks the primary for its last committed transaction.
 pub(crate) const COMMITTED: &str = "committed";
-/// Questions for the clock of a node, which answers with the seconds since 1970.
+/// Call kind that asks a node for its clock reading, as Unix time in seconds.
 pub(super) const CLOCK: &str = "clock";
-/// Names of token issuers whose keys the primary is to fetch, as a JSON list. It answers with its last transaction.
+/// Call kind that asks the primary to fetch token issuer keys. The body is a JSON list of issuers, and the response is
+/// the primary's last transaction ID.
 pub(super) const KEYS: &str = "keys";
-/// Maximum size of such a list in bytes.
+/// Maximum size in bytes of the issuer list in a `KEYS` call.
 const MAX_KEYS: usize = 256 << 10;
-/// Maximum size of a forwarded request in bytes: the largest body that can be configured, and its headers.
+/// Maximum size in bytes of a forwarded request: the largest configurable body plus its headers.
 pub(super) const MAX_REQUEST: usize = 65 << 20;
-/// Timeout of a message. Replication repeats messages much earlier, and lost connections are noticed within seconds.
+/// Timeout for a Raft message. Replication retries much sooner, and a lost connection is detected within seconds.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Memory of messages that are being received or handled.
+/// Memory limit for messages from other nodes that are being received or handled.
 pub(crate) const MESSAGE_MEMORY: Limit = Limit::bytes("messages from other nodes", 128 << 20);
-/// Memory of forwarded requests in progress.
+/// Memory limit for forwarded requests in progress.
 pub(crate) const FORWARDED_MEMORY: Limit = Limit::bytes("forwarded requests", 256 << 20);
 
-/// The socket for other nodes, once this machine has its address.
+/// A future that resolves to the node-to-node listener once its address is available on this machine.
 pub(crate) type Socket = Pin<Box<dyn Future<Output = TcpListener> + Send>>;
 
-/// Answers requests that other nodes have received and forward to the primary.
+/// Handles the requests that other nodes forward to the primary.
 pub(crate) trait AnswerForwarded: Send + Sync {
-    /// Answers an encoded request, which is refused if this node is not the primary.
+    /// Handles an encoded request. Fails if this node is not the primary.
     fn answer(&self, request: Bytes) -> Answering<'_>;
 
-    /// Fetches the keys of token issuers, which is refused if this node is not the primary.
+    /// Fetches the keys of the given token issuers. Fails if this node is not the primary.
     fn fetch_keys(&self, issuers: Bytes) -> Answering<'_>;
 }
 
-/// The connections of this node. Clones share them.
+/// This node's connections to the other nodes. Clones share the same connections.
 ///
-/// A node that joins exchanges messages before it has all of its parts, so these are added one by one.
+/// A joining node exchanges messages before all of its components exist, so the components are attached one at a time.
 #[derive(Clone)]
 pub(crate) struct Links {
     shared: Arc<Shared>,
 }
 
 impl Default for Links {
-    /// The connections of a node that others cannot reach.
+    /// Creates links without a listener, for a node that other nodes cannot reach.
     fn default() -> Self {
         Self::with(None)
     }
@@ -68,25 +69,25 @@ impl Default for Links {
 
 struct Shared {
     directory: Arc<NodeDirectory>,
-    /// The socket for other nodes, until it is served.
+    /// The node-to-node listener and its shutdown signal, held until serving starts.
     socket: Mutex<Option<(Socket, watch::Receiver<bool>)>>,
     peers: OnceLock<Peers>,
     replica: OnceLock<Replica>,
     dispatcher: OnceLock<Weak<dyn AnswerForwarded>>,
     messages: Limiter,
     forwarded: Limiter,
-    /// Whether the start of this node needs answers of others.
+    /// Whether this node's startup depends on responses from other nodes.
     needs_others: watch::Sender<bool>,
 }
 
 impl Links {
-    /// Creates the connections of a node that will listen on this socket until `stopping` holds `true`.
+    /// Creates links that will accept connections on `listener` until `stopping` becomes `true`.
     #[cfg(test)]
     pub(crate) fn new(listener: TcpListener, stopping: watch::Receiver<bool>) -> Self {
         Self::of(Box::pin(async { listener }), stopping)
     }
 
-    /// As a node that will listen once the socket is open.
+    /// Creates links that will accept connections once `socket` resolves to a listener.
     pub(crate) fn of(socket: Socket, stopping: watch::Receiver<bool>) -> Self {
         Self::with(Some((socket, stopping)))
     }
@@ -111,24 +112,24 @@ impl Links {
         }
     }
 
-    /// Sets the nodes (id and address) that this one knows until its own state has reached transaction `since`.
+    /// Sets the nodes (ID and address) to use until this node's own state reaches transaction `since`.
     pub(crate) fn expect(&self, identity: &Identity, nodes: impl IntoIterator<Item = (String, String)>, since: TxId) {
         self.shared.directory.expect(identity, nodes, since);
     }
 
-    /// Sets the addresses at which any of the other nodes may answer, beside those in the ledger.
+    /// Sets additional addresses, not recorded in the ledger, at which any of the other nodes may be reachable.
     pub(crate) fn look_also_at(&self, addresses: Vec<String>) {
         self.shared.directory.look_also_at(addresses);
     }
 
-    /// Notes that the start of this node needs answers of others from now on.
+    /// Signals that this node's startup now depends on responses from other nodes.
     pub(crate) fn need_others(&self) {
         self.shared.needs_others.send_replace(true);
     }
 
-    /// Returns once the start of this node needs answers of others.
+    /// Waits until this node's startup depends on responses from other nodes.
     pub(crate) async fn wait_for_others(&self) {
-        // The sender lives as long as these links.
+        // The wait cannot fail, because the sender lives as long as `self`.
         let _ = self
             .shared
             .needs_others
@@ -137,17 +138,17 @@ impl Links {
             .await;
     }
 
-    /// Listens on this socket instead, if nothing was opened yet.
+    /// Replaces the node-to-node listener. Has no effect if the links are already open.
     pub(crate) fn listen_on(&self, listener: TcpListener) {
         if let Some((socket, _)) = &mut *self.shared.socket.lock() {
             *socket = Box::pin(async { listener });
         }
     }
 
-    /// Starts to listen with the keys of this node, and returns the transport for messages.
+    /// Starts listening with this node's keys, and returns the transport for Raft messages.
     ///
     /// # Errors
-    /// [`NodeError::Links`] if the keys cannot be used.
+    /// Returns [`NodeError::Links`] if the keys cannot be used.
     pub(crate) fn open(&self, identity: &Identity) -> Result<Arc<dyn Transport>, NodeError> {
         let directory = self.shared.directory.clone();
         if !directory.has_identity() {
@@ -158,26 +159,26 @@ impl Links {
         if let Some((listener, stopping)) = socket {
             tokio::spawn(peers.serve(listener, self.shared.clone(), stopping)?);
         }
-        // A node opens its connections once.
+        // A node opens its links only once, so `peers` is not yet set.
         let _ = self.shared.peers.set(peers.clone());
         Ok(Arc::new(Messages(peers)))
     }
 
-    /// Hands messages to this replica from now on, and finds the nodes in its state.
+    /// Starts delivering Raft messages to `replica`, and looking up nodes in its state.
     pub(crate) fn attach(&self, replica: &Replica) {
         self.shared.directory.attach(replica);
-        // A node has one replica.
+        // The replica is set only once per node, so any later call is ignored.
         let _ = self.shared.replica.set(replica.clone());
     }
 
-    /// Answers requests that other nodes forward, from now on.
+    /// Starts passing requests forwarded by other nodes to `dispatcher`.
     pub(crate) fn serve_requests<D: AnswerForwarded + 'static>(&self, dispatcher: &Arc<D>) {
         let dispatcher: Weak<D> = Arc::downgrade(dispatcher);
-        // A node has one dispatcher.
+        // The dispatcher is set only once per node, so any later call is ignored.
         let _ = self.shared.dispatcher.set(dispatcher);
     }
 
-    /// Calls another node.
+    /// Sends a call of the given `kind` to another node, and waits up to `limit` for the response.
     pub(crate) async fn call(
         &self,
         node: &str,
@@ -191,14 +192,15 @@ impl Links {
         }
     }
 
-    /// Asks another node a question without a body; `None` if there is no valid answer in time.
+    /// Sends a call with an empty body to another node and parses the response. Returns `None` if no valid response
+    /// arrives within `limit`.
     pub(crate) async fn ask<T: FromStr>(&self, node: &str, kind: &'static str, limit: Duration) -> Option<T> {
         let answer = self.call(node, kind, Bytes::new(), limit).await.ok()?;
         std::str::from_utf8(&answer).ok()?.parse().ok()
     }
 }
 
-/// Sends messages of the raft group.
+/// The transport for Raft messages.
 struct Messages(Peers);
 
 impl Transport for Messages {
@@ -234,7 +236,8 @@ impl Service for Shared {
                     .receive(call.body)
                     .await
                     .map_err(|why| Refusal::new(why.to_string())),
-                // Its word about the client counts, which takes more than an endorsement.
+                // A forwarding node vouches for the client's identity, so it must be recorded as trusted. An endorsed
+                // certificate alone is not enough.
                 (REQUEST | KEYS, _, Some(_)) if !self.directory.trusts(&call.from) => Err(Refusal::new(
                     "this node has no record of the calling node being trusted",
                 )),

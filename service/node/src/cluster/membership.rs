@@ -1,6 +1,8 @@
-//! Keeps the raft group in step with the nodes in the ledger, which members and operators trust and retire.
+//! Keeps the Raft group in line with the node records in the ledger, where members and operators trust and retire
+//! nodes.
 //!
-//! The leader compares both and makes one change at a time ([`plan()`]). A retired node stops once it has left the voters.
+//! The leader compares the group with the ledger and makes one change at a time ([`plan()`]). A retired node shuts down
+//! once it is no longer a voter.
 
 mod plan;
 
@@ -24,19 +26,20 @@ use super::directory::{self, Standing, own_record, standing};
 use crate::NodeService;
 use plan::{Member, MembershipChange, MembershipPlan};
 
-/// Maximum number of log entries that a node lacks when it becomes a voter.
+/// Maximum number of log entries by which a node may lag and still be promoted to voter.
 const MAX_LAG: u64 = 100;
-/// Time without an answer after which a node counts as silent.
+/// Time without a response after which a node is considered silent.
 const SILENT_AFTER: Duration = Duration::from_secs(2);
-/// Time without an answer after which another node takes the place of a voter.
+/// Time without a response after which a voter is replaced by another node.
 const LOST_AFTER: Duration = Duration::from_secs(30);
-/// Interval between two looks at a group of several nodes.
+/// Interval between membership checks in a cluster with several nodes.
 const INTERVAL: Duration = Duration::from_millis(500);
-/// Minimum pause between two looks at the committed state.
+/// Minimum delay between checks of the committed state.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Changes the group until the node stops. Returns whether that is because the node is retired.
+/// Manages the Raft group's membership until the node stops. Returns `true` if the node is stopping because it has been
+/// retired.
 pub(crate) async fn run(service: NodeService, mut stopping: watch::Receiver<bool>) -> bool {
     let membership = Membership {
         service: service.clone(),
@@ -55,14 +58,14 @@ pub(crate) async fn run(service: NodeService, mut stopping: watch::Receiver<bool
 
 struct Membership {
     service: NodeService,
-    /// Start of the current leadership of this node.
+    /// When this node became leader, if it currently is the leader.
     leads_since: Option<Instant>,
-    /// Whether the ledger has named this node as trusted.
+    /// Whether the ledger has listed this node as trusted at any point.
     was_trusted: bool,
 }
 
 impl Membership {
-    /// Returns once this node has left the voters after its retirement.
+    /// Applies membership changes from the ledger. Returns once this node has been retired and is no longer a voter.
     async fn follow_ledger(mut self) {
         let mut views = self.replica().watch_group();
         let mut reported = None;
@@ -75,7 +78,7 @@ impl Membership {
             }
             match self.change(&group, &state).await {
                 Ok(true) => {
-                    // The next look sees the change.
+                    // Pause so that the next iteration sees the change.
                     sleep(LOOK_PAUSE).await;
                     continue;
                 }
@@ -103,7 +106,7 @@ impl Membership {
         }
     }
 
-    /// Waits until the ledger has other records of nodes than `seen`.
+    /// Waits until the node records in the ledger differ from the records in `seen`.
     async fn nodes_changed(&self, seen: &State) {
         let mut committed = self.replica().watch_committed();
         while self.state().changed(tables::NODES_INFO) == seen.changed(tables::NODES_INFO) {
@@ -121,7 +124,7 @@ impl Membership {
         has_left(group, standing, self.was_trusted)
     }
 
-    /// Makes the next change, if there is one and this node is the leader.
+    /// Applies the next membership change, if one is due and this node is the leader.
     async fn change(&mut self, group: &GroupStatus, state: &State) -> Result<bool, String> {
         if group.role != GroupRole::Leader {
             self.leads_since = None;
@@ -134,7 +137,7 @@ impl Membership {
         if plan(group, state, since.elapsed()).change.is_none() {
             return self.raise_format(state).await;
         }
-        // The state of a new leader may lack transactions that an earlier one has committed.
+        // A new leader's state may be missing transactions that a previous leader committed.
         let current = self
             .replica()
             .read_linearizable()
@@ -146,8 +149,8 @@ impl Membership {
         self.apply(change).await.map(|()| true)
     }
 
-    /// Ends a change of the voters that an earlier leader has begun: nobody else does, and until then each transaction needs a
-    /// majority of both the earlier and the later voters.
+    /// Completes a voter change that a previous leader started. Nothing else would complete it, and until then every
+    /// transaction needs a majority of both the old and the new voters.
     async fn finish_change(&self, leads: Duration) -> Result<bool, String> {
         let current = self
             .replica()
@@ -169,7 +172,7 @@ impl Membership {
             .map_err(|why| why.to_string())
     }
 
-    /// Raises the level of formats in use, if all trusted nodes support a higher one.
+    /// Raises the format level in use if all trusted nodes support a higher level.
     async fn raise_format(&self, state: &State) -> Result<bool, String> {
         if !replication::raise_format(&mut Tx::new(state.clone())) {
             return Ok(false);
@@ -207,13 +210,15 @@ impl Membership {
     }
 }
 
-/// Returns whether this node is retired and has no vote. It gets no further ledger secret then, so its replica may end first.
+/// Returns whether this node is retired and no longer a voter. Such a node receives no new ledger secrets, so its
+/// replica may stop before the rest of the node does.
 pub(crate) fn is_retired(service: &NodeService) -> bool {
     let standing = standing(&service.committed().state, &service.node().node_id);
     has_left(&service.replica().group(), standing, false)
 }
 
-/// `was_trusted` says whether the ledger has named the node as trusted before.
+/// Returns whether this node is retired and is neither a voter nor the leader. A node without a record counts as
+/// retired if the ledger previously listed it as trusted (`was_trusted`).
 fn has_left(group: &GroupStatus, standing: Option<Standing>, was_trusted: bool) -> bool {
     let is_retired = match standing {
         Some(Standing::Retired | Standing::Left) => true,
@@ -224,7 +229,7 @@ fn has_left(group: &GroupStatus, standing: Option<Standing>, was_trusted: bool) 
     is_retired && !votes && group.role != GroupRole::Leader
 }
 
-/// Returns the reasons for which the leader leaves the group as it is, although the ledger names other nodes.
+/// Returns the reasons why the leader has not yet changed the Raft group to match the nodes in the ledger.
 pub(crate) fn waiting(group: &GroupStatus, state: &State) -> Vec<Waiting> {
     if group.role == GroupRole::Leader {
         plan(group, state, Duration::MAX).waiting
@@ -233,7 +238,7 @@ pub(crate) fn waiting(group: &GroupStatus, state: &State) -> Vec<Waiting> {
     }
 }
 
-/// Returns the next change of a group whose leader, this node, has led it for the time `leads`.
+/// Plans the next membership change. `leads` is the time for which this node has been the leader.
 fn plan(group: &GroupStatus, state: &State, leads: Duration) -> MembershipPlan {
     if group.node_id.is_empty() {
         // The node was started without connections to others.
@@ -261,12 +266,13 @@ fn members(group: &GroupStatus, leads: Duration) -> BTreeMap<String, Member> {
     group.members.iter().map(member).collect()
 }
 
-/// Returns the nodes that should vote; `None` if no majority of them answers.
+/// Returns the nodes that should be voters, or `None` if a majority of them is not responding.
 fn voters(group: &GroupStatus, state: &State, leads: Duration) -> Option<BTreeSet<String>> {
     plan::voters(&group.node_id, &nodes_of(state), &members(group, leads))
 }
 
-/// Returns how far a member follows the leader, which has led for the time `leads`.
+/// Classifies how well a Raft group member is keeping up with the leader. `leads` is the time for which this node has
+/// been the leader.
 fn health(member: &GroupMember, leads: Duration) -> MemberHealth {
     let silence = member.last_answer.unwrap_or(Duration::MAX).min(leads);
     match member.lag {

@@ -1,4 +1,4 @@
-//! The primary of the service: the leader of the raft group. Some work is done by it alone.
+//! Helpers for finding the primary (the Raft leader), handing over leadership and running tasks on the primary only.
 
 use std::{future::pending, time::Duration};
 
@@ -10,13 +10,13 @@ use tokio::{sync::watch, time::timeout};
 use super::directory;
 use crate::NodeService;
 
-/// Time since the last answer of a node that can take over.
+/// A node is a handover candidate only if it has responded within this time.
 const RECENT: Duration = Duration::from_secs(1);
 
-/// How long a node that stops waits for its successor.
+/// Maximum time that a stopping primary waits for its successor to take over.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Returns the node ID of the primary; `None` while there is none, or this node does not hear it.
+/// Returns the primary's node ID, or `None` if there is no primary or this node is not in contact with it.
 pub(crate) fn id(service: &NodeService) -> Option<String> {
     let group = service.replica().group();
     if group.role == GroupRole::Leader {
@@ -25,7 +25,8 @@ pub(crate) fn id(service: &NodeService) -> Option<String> {
     group.leader.filter(|leader| !leader.is_empty() && group.hears_leader)
 }
 
-/// Returns whether a primary can answer requests: this node with a majority, or another one that this node hears.
+/// Returns whether a primary is available to serve requests: either this node with a quorum, or another node that this
+/// node is in contact with.
 pub(crate) fn answers(service: &NodeService) -> bool {
     service.replica().group().hears_leader
 }
@@ -35,25 +36,26 @@ pub(crate) fn is_own(service: &NodeService) -> bool {
     leads(service.replica())
 }
 
-/// Returns whether the node of this replica is the primary.
+/// Returns whether the node that owns `replica` is the primary.
 pub(crate) fn leads(replica: &Replica) -> bool {
     replica.group().role == GroupRole::Leader
 }
 
-/// Returns the published address of the primary's interface with this name; `None` if the primary is unknown, or has no such
-/// interface.
+/// Returns the published address of the named interface on the primary, or `None` if the primary is unknown or has no
+/// such interface.
 pub(crate) fn address(service: &NodeService, interface: &str) -> Option<String> {
     address_of(&service.committed().state, &id(service)?, interface)
 }
 
-/// Returns the published address of an interface of a node; `None` if the node has no such interface.
+/// Returns the published address of the named interface on a node, or `None` if the node has no such interface.
 pub(super) fn address_of(state: &State, node_id: &str, interface: &str) -> Option<String> {
     let record = directory::record(state, node_id)?;
     let interface = record.get("rpc_interfaces")?.get(interface)?;
     interface.text("published_address").map(str::to_owned)
 }
 
-/// Makes another node the primary before this one stops, so that the service does not wait until it is missed.
+/// Transfers leadership to another node before this node stops, so that the service does not have to wait for an
+/// election timeout.
 pub(crate) async fn hand_over(replica: &Replica) {
     let group = replica.group();
     let is_near = |member: &GroupMember| member.is_voter && member.last_answer.is_some_and(|time| time < RECENT);
@@ -72,7 +74,7 @@ pub(crate) async fn hand_over(replica: &Replica) {
     }
 }
 
-/// Runs `work` whenever this node becomes the primary, and drops it when another one takes over.
+/// Starts `work` each time this node becomes the primary, and cancels it when another node takes over.
 pub(crate) async fn run<F: Future<Output = ()>>(service: &NodeService, work: impl FnMut() -> F) {
     let own = service.replica().group().node_id;
     run_while_leading(&own, service.replica().watch_group(), work).await;
@@ -96,7 +98,7 @@ async fn run_while_leading<F: Future<Output = ()>>(
     }
 }
 
-/// Waits for a view of the group, and returns its term.
+/// Waits until the Raft group's view satisfies `is_awaited`, and returns the term of that view.
 async fn wait(views: &mut watch::Receiver<GroupView>, is_awaited: impl FnMut(&GroupView) -> bool) -> u64 {
     let found = views.wait_for(is_awaited).await.map(|view| view.term);
     match found {
@@ -112,7 +114,7 @@ mod tests {
 
     use super::*;
 
-    /// Counts running work.
+    /// Decrements the count of running tasks when dropped.
     struct Running(Rc<Cell<i32>>);
 
     impl Drop for Running {

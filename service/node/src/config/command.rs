@@ -1,4 +1,5 @@
-//! `command`: how a node starts, and an example of a whole configuration.
+//! The `command` section of the configuration, which determines how a node starts, and a complete example
+//! configuration.
 
 use std::path::{Path, PathBuf};
 
@@ -11,47 +12,45 @@ use super::{
     values::{duration, file, integer, optional_file, optional_integer},
 };
 
-/// `command`: how the node starts.
+/// The `command` section of the configuration, which determines how the node starts.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Command {
-    /// The service certificate: written by `Start` and `Recover`, read by `Join`.
+    /// Path of the service certificate, which `Start` and `Recover` write and `Join` reads.
     pub service_certificate_file: PathBuf,
-    /// The type of start.
     pub kind: CommandKind,
 }
 
-/// `command.type`, with the section of that type.
+/// The `command.type` setting, together with the settings for that type.
 #[derive(Debug, Clone, PartialEq)]
 pub enum CommandKind {
     /// Creates a service, or restarts the one whose ledger is in the configured directory.
     Start(Box<Start>),
-    /// Joins a service.
+    /// Joins an existing service.
     Join(Join),
     /// Recovers a service from its ledger.
     Recover(Recover),
 }
 
-/// `command.start`
+/// The `command.start` section of the configuration.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(default)]
 pub struct Start {
-    /// The files of the constitution, which are concatenated; the shipped constitution if there are none.
+    /// Files that are concatenated to form the constitution. If empty, the built-in constitution is used.
     pub constitution_files: Vec<PathBuf>,
-    /// The initial members; at least one.
+    /// The initial members. At least one is required.
     pub members: Vec<Member>,
     /// Settings that members can change by vote.
     #[serde(deserialize_with = "ServiceConfigurationSection::deserialize")]
     pub service_configuration: ServiceConfiguration,
-    /// Validity of the service certificate, in days.
     #[serde(deserialize_with = "integer::<_, _, 1, 3650>")]
     pub initial_service_certificate_validity_days: u32,
-    /// Subject of the service certificate.
     pub service_subject_name: String,
-    /// `iss` and `sub` of COSE ledger signatures.
+    /// The `iss` and `sub` claims of the ledger's COSE signatures.
     pub cose_signatures: CoseSignatures,
-    /// How the service resumes after a restart (D31); `None` for the default of the platform.
+    /// How the service resumes after a restart (D31), or `None` for the platform's default.
     pub resume: Option<ResumeMode>,
-    /// Whether strangers are told only what they need to judge and verify the service; a vote can change it.
+    /// Whether unauthenticated callers can read only what they need to assess and verify the service. Members can
+    /// change this by vote.
     pub members_only_governance: bool,
 }
 
@@ -70,7 +69,7 @@ impl Default for Start {
     }
 }
 
-/// `command.start.service_configuration`
+/// The `command.start.service_configuration` section of the configuration.
 #[derive(Deserialize)]
 #[serde(remote = "ServiceConfiguration")]
 struct ServiceConfigurationSection {
@@ -89,20 +88,19 @@ struct ServiceConfigurationSection {
 /// One element of `command.start.members`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Member {
-    /// Certificate, PEM.
+    /// PEM file with the member's certificate.
     #[serde(deserialize_with = "file")]
     pub certificate_file: PathBuf,
-    /// RSA public key for the recovery share, PEM.
+    /// PEM file with the RSA public key to which the member's recovery share is encrypted.
     #[serde(default, deserialize_with = "optional_file")]
     pub encryption_public_key_file: Option<PathBuf>,
-    /// Member data, JSON.
     #[serde(default, deserialize_with = "optional_file")]
     pub data_json_file: Option<PathBuf>,
-    /// Role in a recovery.
+    /// The member's role in disaster recovery.
     pub recovery_role: Option<RecoveryRole>,
 }
 
-/// `command.start.cose_signatures`
+/// The `command.start.cose_signatures` section of the configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct CoseSignatures {
@@ -121,34 +119,32 @@ impl Default for CoseSignatures {
     }
 }
 
-/// `command.join`
+/// The `command.join` section of the configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Join {
-    /// `host:port` of a node of the service.
+    /// The `host:port` of an existing node in the service.
     pub target_rpc_address: String,
-    /// Signed statement about the host data of this node, with the receipt of the service.
+    /// File with a signed statement about this node's host data, including the service's receipt for it.
     #[serde(
         default,
         alias = "host_data_transparent_statement_path",
         deserialize_with = "optional_file"
     )]
     pub code_transparent_statement_path: Option<PathBuf>,
-    /// Pause between attempts.
+    /// Delay between attempts to join.
     #[serde(default = "second", deserialize_with = "duration")]
     pub retry_timeout: Duration,
     /// Whether to follow redirects to the primary.
     #[serde(default = "yes")]
     pub follow_redirect: bool,
-    /// Whether to fetch a snapshot first.
+    /// Whether to fetch a recent snapshot before joining.
     #[serde(default = "yes")]
     pub fetch_recent_snapshot: bool,
-    /// Attempts at fetching it.
     #[serde(default = "attempts", deserialize_with = "integer::<_, _, 0, 1000>")]
     pub fetch_snapshot_max_attempts: u64,
-    /// Pause between them.
+    /// Delay between attempts to fetch the snapshot.
     #[serde(default = "second", deserialize_with = "duration")]
     pub fetch_snapshot_retry_interval: Duration,
-    /// Maximum size of the snapshot.
     #[serde(default = "snapshot_size")]
     pub fetch_snapshot_max_size: Size,
 }
@@ -172,14 +168,13 @@ fn snapshot_size() -> Size {
     }
 }
 
-/// `command.recover`
+/// The `command.recover` section of the configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Recover {
-    /// Certificate of the service before the recovery; the one in the ledger by default.
+    /// File with the service certificate from before the recovery. Defaults to the certificate in the ledger.
     #[serde(deserialize_with = "optional_file")]
     pub previous_service_identity_file: Option<PathBuf>,
-    /// Validity of the new service certificate, in days.
     #[serde(deserialize_with = "integer::<_, _, 1, 3650>")]
     pub initial_service_certificate_validity_days: u32,
 }
@@ -194,8 +189,8 @@ impl Default for Recover {
 }
 
 impl Recover {
-    /// Refuses to read the earlier certificate from the file that the new one is written to: after an interrupted start,
-    /// the file would name a service that never existed.
+    /// Rejects a configuration that reads the previous service certificate from the file to which the new certificate
+    /// is written. After an interrupted start, that file would identify a service that never existed.
     fn check(self, written: &Path) -> Result<Self, ConfigError> {
         if self.previous_service_identity_file.as_deref() != Some(written) {
             return Ok(self);
@@ -209,7 +204,7 @@ impl Recover {
     }
 }
 
-/// The section `command` as written. The sections of other types than the chosen one are checked too.
+/// The raw `command` section. Subsections for command types other than the selected one are validated too.
 #[derive(Deserialize)]
 pub(super) struct CommandSection {
     #[serde(rename = "type")]
@@ -252,13 +247,13 @@ impl CommandSection {
     }
 }
 
-// An example.
+// Example configuration.
 
-/// Returns a configuration that creates a service on this machine, for `cgs node init`: one interface, certificates
-/// that last long enough to be renewed in time (D38), and CCF's defaults otherwise.
+/// Returns the configuration that `cgs node init` writes to create a service on this machine. It has one interface,
+/// certificates that are valid long enough to be renewed in time (D38), and otherwise CCF's defaults.
 ///
-/// `address` is the address for clients (`host:port`); `names` are the subject alternative names of the node
-/// certificate (`iPAddress:…`, `dNSName:…`).
+/// `address` is the `host:port` for clients. `names` lists the node certificate's subject alternative names
+/// (`iPAddress:…`, `dNSName:…`).
 #[must_use]
 pub fn example(address: &str, names: &[&str]) -> Value {
     json!({

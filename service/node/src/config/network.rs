@@ -1,4 +1,5 @@
-//! `network`: addresses, interfaces with their limits, redirects, and whether published addresses can be verified.
+//! The `network` section of the configuration: addresses, interfaces and their limits, and redirects. Also checks that
+//! clients can verify the published addresses.
 
 use std::net::IpAddr;
 
@@ -9,55 +10,53 @@ use super::{
     values::{address, integer, named, optional_address, optional_integer, size},
 };
 
-/// `network`
+/// The validated `network` section of the configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Network {
-    /// The address for other nodes. A node without others closes every connection to it at once.
+    /// The address to which other nodes connect. A node with no peers closes every such connection immediately.
     pub node_to_node: Address,
-    /// Whether the operating system chooses the port for other nodes. A node that starts again takes the one that they know.
+    /// Whether the operating system chooses the node-to-node port. After a restart, the node reuses the port that the
+    /// other nodes know.
     pub node_to_node_is_dynamic: bool,
-    /// Addresses at which other nodes answer now, if they differ from those in the ledger: for a service whose machines have all
-    /// moved.
+    /// Current addresses of the other nodes, if they differ from the addresses in the ledger. Used when all of a
+    /// service's machines have moved.
     pub other_nodes: Vec<String>,
-    /// The interfaces for clients; at least one.
+    /// The client-facing interfaces. At least one is required.
     pub rpc_interfaces: Vec<RpcInterface>,
 }
 
-/// The addresses of an interface.
+/// An interface's bind address and published address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Address {
-    /// `host:port` to listen on; port 0 lets the operating system choose.
+    /// The `host:port` to listen on. Port 0 lets the operating system choose.
     pub bind: String,
-    /// `host:port` for clients; `bind` by default.
+    /// The `host:port` that clients connect to. Defaults to `bind`.
     pub published: String,
 }
 
 /// One element of `network.rpc_interfaces`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RpcInterface {
-    /// The name in the configuration.
     pub name: String,
-    /// The addresses.
     pub address: Address,
-    /// The protocols offered by ALPN.
+    /// The HTTP versions offered through ALPN.
     pub protocol: AppProtocol,
-    /// The number of sessions from which new ones are answered with 503.
+    /// Number of open sessions at which new sessions receive a 503 response.
     pub max_open_sessions_soft: usize,
-    /// The number of sessions from which new ones are dropped.
+    /// Number of open sessions at which new connections are dropped.
     pub max_open_sessions_hard: usize,
-    /// Limits of HTTP.
     pub http: HttpLimits,
-    /// The certificate that the node presents.
+    /// Selects the certificate that the node presents on this interface.
     pub authority: Authority,
-    /// The endpoints that are open to callers who are no members.
+    /// The operator endpoints that non-members can use on this interface.
     pub operator_features: Vec<OperatorFeature>,
-    /// How long the primary may take for a forwarded request, if configured.
+    /// Timeout for the primary's response to a forwarded request, if configured.
     pub forwarding_timeout: Option<Duration>,
-    /// The address to which requests for the primary are redirected; `None` to forward them.
+    /// Where to redirect requests that need the primary, or `None` to forward them instead.
     pub redirection: Option<RedirectTarget>,
 }
 
-/// `app_protocol`
+/// An interface's `app_protocol` setting.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 pub enum AppProtocol {
     /// HTTP/1.1, and HTTP/2 for clients that prefer it.
@@ -69,7 +68,7 @@ pub enum AppProtocol {
     Http2,
 }
 
-/// `endorsement.authority`
+/// An interface's `endorsement.authority` setting, which selects its TLS certificate.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 pub enum Authority {
     /// The node certificate that the service endorsed.
@@ -77,49 +76,47 @@ pub enum Authority {
     Service,
     /// The node's self-signed certificate.
     Node,
-    /// No TLS: only for addresses without remote access.
+    /// No TLS. Only for addresses that cannot be reached remotely.
     Unsecured,
 }
 
-/// `enabled_operator_features`
+/// An element of an interface's `enabled_operator_features` setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 pub enum OperatorFeature {
     /// Snapshots are readable without authentication.
     SnapshotRead,
     /// Ledger chunks are readable without authentication.
     LedgerChunkRead,
-    /// Snapshots can be requested, without authentication.
+    /// Snapshots can be requested without authentication.
     SnapshotCreate,
 }
 
-/// `http_configuration`
+/// An interface's `http_configuration` section.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct HttpLimits {
-    /// Maximum size of a request body.
     #[serde(deserialize_with = "size::<_, { 64 << 20 }>")]
     pub max_body_size: Size,
     /// Maximum size of a header name or value.
     #[serde(deserialize_with = "size::<_, { 64 << 10 }>")]
     pub max_header_size: Size,
-    /// Maximum number of headers.
     #[serde(deserialize_with = "integer::<_, _, 1, 1024>")]
     pub max_headers_count: usize,
-    /// HTTP/2: maximum number of concurrent streams of a connection.
+    /// Maximum number of concurrent streams per HTTP/2 connection.
     #[serde(
         rename = "max_concurrent_streams_count",
         deserialize_with = "integer::<_, _, 1, 1000>"
     )]
     pub max_concurrent_streams: u32,
-    /// HTTP/2: initial window size of a stream, in bytes.
+    /// Initial window size of an HTTP/2 stream, in bytes.
     #[serde(deserialize_with = "window::<_, { (1 << 31) - 1 }>")]
     pub initial_window_size: u32,
-    /// HTTP/2: maximum frame size, in bytes.
+    /// Maximum HTTP/2 frame size, in bytes.
     #[serde(deserialize_with = "frame_size")]
     pub max_frame_size: u32,
 }
 
-/// The section `network` as written.
+/// The raw `network` section, before validation.
 #[derive(Deserialize)]
 pub(super) struct NetworkSection {
     #[serde(default)]
@@ -186,7 +183,7 @@ struct Endorsement {
 }
 
 impl NetworkSection {
-    /// Checks the section, and adds warnings about settings without effect.
+    /// Validates the section, and appends a warning for each setting that has no effect.
     pub(super) fn resolve(self, warnings: &mut Vec<String>) -> Result<Network, ConfigError> {
         let NodeToNodeSection {
             bind_address,
@@ -252,12 +249,12 @@ impl Address {
     }
 }
 
-/// A size that fits HTTP/2 settings, from 1 to `MAX` bytes.
+/// Deserialises a size from 1 to `MAX` bytes as the `u32` that HTTP/2 settings require.
 fn window<'de, D: Deserializer<'de>, const MAX: u64>(value: D) -> Result<u32, D::Error> {
     Ok(u32::try_from(size::<D, MAX>(value)?.bytes).unwrap_or(u32::MAX))
 }
 
-/// `max_frame_size`, whose minimum is that of `SETTINGS_MAX_FRAME_SIZE` (RFC 9113 section 6.5.2).
+/// Deserialises `max_frame_size`, enforcing the minimum for `SETTINGS_MAX_FRAME_SIZE` (RFC 9113 section 6.5.2).
 fn frame_size<'de, D: Deserializer<'de>>(value: D) -> Result<u32, D::Error> {
     let bytes = window::<D, { (1 << 24) - 1 }>(value)?;
     if bytes < 16 << 10 {
@@ -268,7 +265,7 @@ fn frame_size<'de, D: Deserializer<'de>>(value: D) -> Result<u32, D::Error> {
 }
 
 impl Default for HttpLimits {
-    /// CCF's limits.
+    /// Returns CCF's default limits.
     fn default() -> Self {
         Self {
             max_body_size: Size {
@@ -289,31 +286,29 @@ impl Default for HttpLimits {
 
 // Redirects.
 
-/// The address that a redirect names.
+/// The address to which clients are redirected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RedirectTarget {
     /// The published address of a node.
     Node {
-        /// The role of the node.
         role: RedirectRole,
-        /// The name of its interface; the one that the request has arrived at by default.
+        /// The interface name on the target node. Defaults to the interface on which the request arrived.
         interface: Option<String>,
     },
-    /// This address (`host:port`), such as that of a load balancer.
+    /// A fixed `host:port`, such as a load balancer's address.
     Address(String),
 }
 
-/// `role` of a redirect target
+/// The `role` setting of a redirect target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum RedirectRole {
-    /// The primary.
     Primary,
-    /// Any other trusted node.
+    /// Any trusted node other than the primary.
     Backup,
 }
 
-/// `redirections` of an interface, as written.
+/// An interface's raw `redirections` section, before validation.
 #[derive(Deserialize)]
 pub(super) struct RedirectionsSection {
     to_primary: Option<Resolver>,
@@ -343,8 +338,8 @@ struct Target {
 }
 
 impl RedirectionsSection {
-    /// Checks the section of the interface `name`, and returns the target of redirects to the primary. Adds a warning for a
-    /// setting without effect.
+    /// Validates the redirections of the interface `name`, and returns the target for requests that need the primary.
+    /// Appends a warning for a setting that has no effect.
     pub(super) fn resolve(self, name: &str, warnings: &mut Vec<String>) -> Result<RedirectTarget, ConfigError> {
         let setting = |direction: &str| format!("network.rpc_interfaces.{name}.redirections.{direction}");
         if let Some(resolver) = self.to_backup {
@@ -376,7 +371,7 @@ impl Resolver {
             (TargetKind::NodeByRole, None) if interface.as_deref() == Some("") => {
                 wrong("interface", "must be the name of an interface")
             }
-            // CCF's default.
+            // The role defaults to the primary, as in CCF.
             (TargetKind::NodeByRole, None) => Ok(RedirectTarget::Node {
                 role: role.unwrap_or(RedirectRole::Primary),
                 interface,
@@ -394,11 +389,11 @@ impl Resolver {
     }
 }
 
-// Published addresses.
+// Checks of published addresses.
 
 impl Config {
-    /// Returns one line for each published address that no client can verify: it stands for all addresses of the machine, or the
-    /// node certificate does not name it.
+    /// Returns a message for each published address that clients cannot verify, because it is a wildcard address or is
+    /// not listed in the node certificate.
     #[must_use]
     pub fn unverifiable_addresses(&self) -> Vec<String> {
         let names = &self.node_certificate.subject_alt_names;
@@ -421,8 +416,8 @@ impl Config {
     }
 }
 
-/// Returns why no certificate of the node is valid for a published address. Without names in the configuration, the node
-/// certificate has those of the published addresses.
+/// Returns the reason why the node certificate would not be valid for a published address, or `None` if it would be. If
+/// `names` is empty, the certificate lists the published addresses themselves.
 fn explain(published: &str, names: &[String]) -> Option<String> {
     let host = published
         .rsplit_once(':')
@@ -456,7 +451,7 @@ fn explain(published: &str, names: &[String]) -> Option<String> {
     ))
 }
 
-/// Compares a DNS name of a certificate, which may begin with `*.`, with a host (RFC 6125).
+/// Returns whether a certificate's DNS name, which may start with `*.`, matches `host` (RFC 6125).
 fn names_host(name: &str, host: &str) -> bool {
     let parent = host.split_once('.').map(|(_, parent)| parent);
     name.eq_ignore_ascii_case(host)

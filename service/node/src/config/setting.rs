@@ -1,7 +1,7 @@
-//! Deserializes a configuration from JSON, with errors that name the setting in full.
+//! Deserialises a configuration from JSON, with errors that give the full path of the offending setting.
 //!
-//! A `null` is the same as an absent member. Unknown members are reported only if everything else is valid: where a
-//! required setting is misspelt, it is the missing name that helps.
+//! A `null` value is treated as an absent field. Unknown fields are reported only if everything else is valid, because
+//! for a misspelt required setting the missing name is the more helpful error.
 
 use std::{cell::RefCell, fmt, vec};
 
@@ -15,7 +15,7 @@ use serde_json::Value;
 use super::ConfigError;
 use crate::config::unsupported;
 
-/// Deserializes a configuration. Returns it with warnings about members that have no effect.
+/// Deserialises a configuration, and returns it with warnings about fields that have no effect.
 pub(super) fn read<T: DeserializeOwned>(value: &Value) -> Result<(T, Vec<String>), ConfigError> {
     let findings = RefCell::default();
     let root = Setting {
@@ -33,19 +33,19 @@ pub(super) fn read<T: DeserializeOwned>(value: &Value) -> Result<(T, Vec<String>
     }
 }
 
-/// Members that match no setting.
+/// The fields found during deserialisation that match no setting.
 #[derive(Default)]
 struct Findings {
     warnings: Vec<String>,
-    /// The first unknown member.
+    /// The path of the first unknown field.
     unknown: Option<String>,
 }
 
-/// A value of the configuration and its place.
+/// A configuration value together with its path.
 struct Setting<'de> {
-    /// The full name, such as `network.rpc_interfaces.primary.bind_address`.
+    /// The setting's full path, such as `network.rpc_interfaces.primary.bind_address`.
     path: String,
-    /// The same with `*` for names of interfaces and for indices.
+    /// The setting's path with `*` in place of interface names and array indices.
     pattern: String,
     value: &'de Value,
     findings: &'de RefCell<Findings>,
@@ -87,7 +87,7 @@ impl<'de> Setting<'de> {
         Ok(members.iter().map(|(name, value)| (name.as_str(), value)))
     }
 
-    /// Notes a member that no setting reads.
+    /// Handles a field that no setting reads, by rejecting it, warning about it or recording it as unknown.
     fn skip(&self) -> Result<(), Problem> {
         let is_absent = self.value.is_null();
         if let Some(why) = unsupported::why_refused(&self.pattern) {
@@ -240,7 +240,7 @@ impl<'de> MapAccess<'de> for Members<'de> {
     }
 }
 
-/// An error, which gets the name of its setting on the way out.
+/// A deserialisation error. The setting's path is attached as the error propagates.
 #[derive(Debug)]
 enum Problem {
     Value(String),
@@ -253,7 +253,7 @@ impl Problem {
         Self::Value(why.into())
     }
 
-    /// Adds the full name of the setting, unless it is known already.
+    /// Attaches the setting's full path, unless the error already has one.
     fn at(self, path: &str) -> Self {
         Self::Located(match self {
             Self::Value(why) => ConfigError::wrong(if path.is_empty() { "(the whole file)" } else { path }, &why),

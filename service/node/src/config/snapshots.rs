@@ -9,25 +9,25 @@ use super::{
     values::{file, integer, optional_file},
 };
 
-/// `snapshots`
+/// The `snapshots` section of the configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Snapshots {
-    /// Where snapshots are written, and where a start looks for one.
+    /// Directory to which snapshots are written, and in which the node looks for a snapshot at startup.
     #[serde(deserialize_with = "file")]
     pub directory: PathBuf,
-    /// Another directory where a start looks for a snapshot.
+    /// An additional directory in which the node looks for a snapshot at startup.
     #[serde(deserialize_with = "optional_file")]
     pub read_only_directory: Option<PathBuf>,
     /// The minimum number of transactions between two snapshots (D34).
     #[serde(deserialize_with = "integer::<_, _, 1, 18446744073709551615>")]
     pub tx_count: u64,
-    /// Whether snapshots end with a receipt in COSE, as CCF 8 demands it, and not in JSON.
+    /// Whether snapshots end with a COSE receipt, as CCF 8 requires, instead of a JSON receipt.
     pub cose_receipts: bool,
 }
 
 impl Default for Snapshots {
-    /// CCF's defaults.
+    /// Returns the same defaults as CCF.
     fn default() -> Self {
         Self {
             directory: "snapshots".into(),
@@ -39,7 +39,8 @@ impl Default for Snapshots {
 }
 
 impl Snapshots {
-    /// Checks that the snapshots are not in `reserved` directories, which are given with the settings that name them.
+    /// Checks that neither snapshot directory is inside a reserved directory. `reserved` pairs each setting name with
+    /// its directory.
     pub(super) fn check(&self, reserved: &[(&str, &Path)]) -> Result<(), ConfigError> {
         let read_only = self.read_only_directory.as_ref();
         let both = [

@@ -6,7 +6,7 @@ fn base() -> Value {
     example("127.0.0.1:8080", &["iPAddress:127.0.0.1", "dNSName:localhost"])
 }
 
-/// Parses the example configuration with `value` at a path like `/network/x`.
+/// Parses the example configuration after setting `value` at a path such as `/network/x`.
 fn with(path: &str, value: Value) -> Result<Config, ConfigError> {
     let mut config = base();
     let (parent, name) = path.rsplit_once('/').unwrap();
@@ -285,7 +285,7 @@ fn snapshots_are_taken_every_ten_thousand_transactions_unless_configured() {
     }
 }
 
-/// The settings that CCF has got since version 7.0.0-dev5, as its schema describes them.
+/// Covers the settings that CCF has added since version 7.0.0-dev5, as described in its schema.
 #[test]
 fn later_settings_of_ccf_are_read() {
     let mut config = base();
@@ -472,7 +472,7 @@ fn requests_for_the_primary_are_forwarded_unless_redirections_are_configured() {
     );
 }
 
-/// Returns the name of a setting in error messages.
+/// Converts a path such as `/network/x` to the dotted form used in error messages.
 fn named(path: &str) -> String {
     path.trim_start_matches('/').replace('/', ".")
 }

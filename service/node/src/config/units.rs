@@ -4,12 +4,11 @@ use serde::{Deserialize, Deserializer, de::Error as _};
 
 use super::Duration;
 
-/// A number of bytes, with its text in the configuration, which error messages repeat.
+/// A size in bytes, together with its original spelling in the configuration for use in error messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Size {
-    /// The number of bytes.
     pub bytes: u64,
-    /// The text in the configuration, for example `1MB`.
+    /// The size as written in the configuration, such as `1MB`.
     pub text: String,
 }
 
@@ -31,10 +30,10 @@ const MICROSECONDS: [(&str, u64); 5] = [
 ];
 
 impl Size {
-    /// Parses a size such as `5MB`; units are powers of 1024, as in CCF.
+    /// Parses a size such as `5MB`. Units are powers of 1024, as in CCF.
     ///
     /// # Errors
-    /// The expected format.
+    /// Returns a message that describes the expected format.
     pub fn parse(text: &str) -> Result<Self, String> {
         Ok(Self {
             bytes: scaled(text, &SIZES).ok_or("must be a size such as 512KB, 5MB or 1GB")?,
@@ -49,7 +48,7 @@ impl<'de> Deserialize<'de> for Size {
     }
 }
 
-/// Formats a number of bytes in the largest unit that divides it.
+/// Formats a byte count in the largest unit that divides it exactly.
 pub(super) fn format_size(bytes: u64) -> String {
     let unit = SIZES.iter().find(|(_, factor)| bytes.is_multiple_of(*factor));
     unit.map(|(name, factor)| format!("{}{name}", bytes / factor))

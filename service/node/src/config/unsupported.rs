@@ -17,7 +17,7 @@ const SEALED: &str = "sealed secrets are stored in the state directory (node_sta
 
 const SHARES: &str = "recovery uses the members' recovery shares and needs no secret from the previous node";
 
-/// Settings that are accepted with a warning, since they only tune something that does not exist here.
+/// CCF settings that are accepted with a warning, because they only tune features that cgs does not have.
 const IGNORED: &[(&str, &str)] = &[
     ("ledger_signatures.tx_count", EVERY_BATCH),
     ("ledger_signatures.delay", EVERY_BATCH),
@@ -68,8 +68,8 @@ const IGNORED: &[(&str, &str)] = &[
     ),
 ];
 
-/// Settings that are refused, since ignoring them would change the meaning of the configuration. An empty list is
-/// accepted.
+/// CCF settings that are rejected, because ignoring them would change the meaning of the configuration. An empty list
+/// is still accepted as the value.
 const REFUSED: &[(&str, &str)] = &[
     ("ledger.read_only_directories", ONE_DIRECTORY),
     ("files_cleanup.max_committed_ledger_chunks", ONE_DIRECTORY),
@@ -85,12 +85,12 @@ const REFUSED: &[(&str, &str)] = &[
     ),
 ];
 
-/// Returns why a setting has no effect, if it is ignored.
+/// Returns the reason why a setting has no effect, or `None` if it is not an ignored setting.
 pub(super) fn why_ignored(pattern: &str) -> Option<&'static str> {
     find_reason(IGNORED, pattern)
 }
 
-/// Returns why a setting is refused, if it is.
+/// Returns the reason why a setting is rejected, or `None` if it is not a rejected setting.
 pub(super) fn why_refused(pattern: &str) -> Option<&'static str> {
     find_reason(REFUSED, pattern)
 }

@@ -12,7 +12,7 @@ use super::{
     units::{Size, format_size, parse_duration},
 };
 
-/// An integer from `MIN` to `MAX`.
+/// Deserialises an integer from `MIN` to `MAX` inclusive.
 pub(super) fn integer<'de, D, T, const MIN: u64, const MAX: u64>(value: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,
@@ -25,7 +25,7 @@ where
     number.ok_or_else(|| D::Error::custom(format_args!("must be an integer from {MIN} to {MAX}")))
 }
 
-/// An optional integer from `MIN` to `MAX`.
+/// Deserialises an optional integer from `MIN` to `MAX` inclusive.
 pub(super) fn optional_integer<'de, D, const MIN: u64, const MAX: u64>(value: D) -> Result<Option<u64>, D::Error>
 where
     D: Deserializer<'de>,
@@ -33,7 +33,7 @@ where
     integer::<D, u64, MIN, MAX>(value).map(Some)
 }
 
-/// A path, relative to the working directory.
+/// Deserialises a non-empty path. Relative paths refer to the working directory.
 pub(super) fn file<'de, D: Deserializer<'de>>(value: D) -> Result<PathBuf, D::Error> {
     let text = String::deserialize(value)?;
     if text.is_empty() {
@@ -43,12 +43,11 @@ pub(super) fn file<'de, D: Deserializer<'de>>(value: D) -> Result<PathBuf, D::Er
     }
 }
 
-/// An optional path.
 pub(super) fn optional_file<'de, D: Deserializer<'de>>(value: D) -> Result<Option<PathBuf>, D::Error> {
     file(value).map(Some)
 }
 
-/// An address like `host:port`.
+/// Deserialises an address of the form `host:port`.
 pub(super) fn address<'de, D: Deserializer<'de>>(value: D) -> Result<String, D::Error> {
     let text = String::deserialize(value)?;
     let is_valid = |(host, port): (&str, &str)| !host.is_empty() && port.parse::<u16>().is_ok();
@@ -60,17 +59,16 @@ pub(super) fn address<'de, D: Deserializer<'de>>(value: D) -> Result<String, D::
     )))
 }
 
-/// An optional address like `host:port`.
 pub(super) fn optional_address<'de, D: Deserializer<'de>>(value: D) -> Result<Option<String>, D::Error> {
     address(value).map(Some)
 }
 
-/// A duration such as `1000ms`.
+/// Deserialises a duration such as `1000ms`.
 pub(super) fn duration<'de, D: Deserializer<'de>>(value: D) -> Result<Duration, D::Error> {
     parse_duration(&String::deserialize(value)?).map_err(D::Error::custom)
 }
 
-/// A duration from a second to a day.
+/// Deserialises a duration between one second and one day.
 pub(super) fn interval<'de, D: Deserializer<'de>>(value: D) -> Result<Duration, D::Error> {
     let interval = duration(value)?;
     if (Duration::from_secs(1)..=Duration::from_secs(86_400)).contains(&interval) {
@@ -79,7 +77,7 @@ pub(super) fn interval<'de, D: Deserializer<'de>>(value: D) -> Result<Duration, 
     Err(D::Error::custom("must be between 1s and 24h"))
 }
 
-/// A size from 1 to `MAX` bytes.
+/// Deserialises a size from 1 to `MAX` bytes.
 pub(super) fn size<'de, D: Deserializer<'de>, const MAX: u64>(value: D) -> Result<Size, D::Error> {
     let size = Size::deserialize(value)?;
     if (1..=MAX).contains(&size.bytes) {
@@ -92,7 +90,7 @@ pub(super) fn size<'de, D: Deserializer<'de>, const MAX: u64>(value: D) -> Resul
     )))
 }
 
-/// The members of an object, in their order.
+/// Deserialises a JSON object into its name and value pairs, preserving their order.
 pub(super) fn named<'de, D, T>(value: D) -> Result<Vec<(String, T)>, D::Error>
 where
     D: Deserializer<'de>,

@@ -1,5 +1,7 @@
-//! Checks of content for public tables. They apply to new requests only and are not part of the decisions: an audit repeats old
-//! decisions with the program of today, and must get the same results.
+//! Admission checks for content that will be stored in public tables.
+//!
+//! The checks apply only to new requests and are kept out of the decision logic. An audit replays old decisions with
+//! the current software, and must get the same results.
 
 use crypto::{Certificate, ExposedKey, PeerPublicKey, check_member_key, key_kind};
 use governance::{member_keys, members};
@@ -10,10 +12,11 @@ use serde_json::Value;
 
 use crate::server::tls::check_client_certificate;
 
-/// Refuses a body that contains a private key: public tables are readable by every holder of the ledger, for ever.
+/// Rejects a request body that contains a private key, because anyone with a copy of the ledger can read its public
+/// tables forever.
 ///
 /// # Errors
-/// 400 `PrivateKeyNotAllowed`, with the position and without any part of the key.
+/// Returns 400 `PrivateKeyNotAllowed`. The message gives the key's position but no part of the key.
 pub(crate) fn check_public(body: &[u8]) -> Result {
     let Some(key) = ExposedKey::find(body) else {
         return Ok(());
@@ -33,12 +36,12 @@ pub(crate) fn check_public(body: &[u8]) -> Result {
     Err(ApiError::bad_request("PrivateKeyNotAllowed", message))
 }
 
-/// Checks a new certificate or spare key. A certificate that cannot be used in TLS would lock the member out.
+/// Checks a member's new certificate or spare key. A certificate that cannot be used for TLS would lock the member out.
 ///
 /// # Errors
-/// As [`check_public`]; 400 `InvalidInput`.
+/// Returns the errors of [`check_public`], or 400 `InvalidInput`.
 pub(crate) fn check_key_change(payload: &[u8]) -> Result {
-    // Others are refused by the decision.
+    // A payload that cannot be parsed is rejected later, by the decision logic.
     let Some((statement, certificate)) = member_keys::statement(payload) else {
         return Ok(());
     };
@@ -47,11 +50,11 @@ pub(crate) fn check_key_change(payload: &[u8]) -> Result {
     checked.map_err(|why| ApiError::bad_request("InvalidInput", format!("certificate: {why}")))
 }
 
-/// Checks the certificates in a new proposal.
+/// Checks the member and user certificates in a new proposal.
 ///
 /// # Errors
-/// 400 `ProposalFailedToValidate` for the certificate of a member or user that could never be used, and for a new member with the
-/// certificate of another one.
+/// Returns 400 `ProposalFailedToValidate` if a certificate could never be used, or if a new member has another member's
+/// certificate.
 pub(crate) fn check_proposal(tx: &mut Tx, proposal: &Value) -> Result {
     for (index, action) in actions_in(proposal).enumerate() {
         let Some(Ok(certificate)) = action.text("cert").map(Certificate::from_pem) else {
@@ -70,7 +73,7 @@ pub(crate) fn check_proposal(tx: &mut Tx, proposal: &Value) -> Result {
     Ok(())
 }
 
-/// Checks the certificate of a new member. The inner error is the text for the proposer.
+/// Checks a new member's certificate. The inner error is the message to show to the proposer.
 fn check_member(tx: &mut Tx, certificate: &Certificate, arguments: &Value) -> Result<Result<(), String>> {
     if let Err(why) = check_member_key(certificate) {
         return Ok(Err(format!(
@@ -102,7 +105,8 @@ fn check_member(tx: &mut Tx, certificate: &Certificate, arguments: &Value) -> Re
     })
 }
 
-/// Checks the certificate of a user. Users prove their key in the TLS handshake only, which accepts more kinds of keys.
+/// Checks a user's certificate. Users authenticate only through the TLS handshake, so more key types are accepted than
+/// for members.
 fn check_user(certificate: &Certificate) -> Result<(), String> {
     if PeerPublicKey::from_spki_der(certificate.spki_der()).is_err() {
         let kind = key_kind(certificate.spki_der());
@@ -136,7 +140,8 @@ mod tests {
         self_signed(&SigningKey::generate(Curve::P256).unwrap(), name, &[], VALIDITY).unwrap()
     }
 
-    /// The code and the text of a refusal.
+    /// Runs the admission checks on a proposal with the given action, and returns the error code and message if it is
+    /// rejected.
     fn refusal(tx: &mut Tx, action: &str, arguments: &Value) -> Option<(String, String)> {
         let proposal = json!({"actions": [{"name": "trigger_snapshot"}, {"name": action, "args": arguments}]});
         let checked = check_public(proposal.to_string().as_bytes()).and_then(|()| check_proposal(tx, &proposal));

@@ -1,5 +1,5 @@
-//! Runs requests of clean rooms. Evidence is verified, keys are made and responses are encrypted on threads that may take their
-//! time; a release is committed before it is made.
+//! Runs attested requests from clean rooms. Evidence verification, key generation and response encryption run on
+//! blocking threads. Each key release is committed to the ledger before anything is sent.
 
 mod nonces;
 
@@ -29,50 +29,50 @@ use super::{
 use crate::clock::{now_millis, uptime};
 use nonces::Nonces;
 
-/// Slow steps of requests of clean rooms that run or wait for a thread.
+/// Limit on the slow steps of attested requests that are running or waiting for a thread.
 pub(crate) const ATTESTED_STEPS: Limit = Limit::slots("steps of attested requests", 512);
 
-/// Dependencies of one request: evidence, two signed statements, and keys.
+/// Maximum number of dependencies that one request may resolve: evidence, two signed statements and keys.
 const MAX_DEPENDENCIES: usize = 5;
 
-/// Many clean rooms may ask for the releases of one budget at the same time, which conflict. After as many attempts as other
-/// handlers have, a request gets an exclusive slot.
+/// Retry policy for attested requests. Concurrent key releases against the same budget conflict with each other, so a
+/// request that has used up the usual number of attempts gets an exclusive slot.
 const RETRIES: Retries = Retries::then_exclusive(30, Duration::from_secs(2));
 
-/// Runs handlers of attested requests.
 pub(crate) struct AttestedExecutor {
     executor: Executor,
     verifiers: Arc<Verifiers>,
     nonces: Nonces,
-    /// Releases of each contract to each piece of evidence (D33). Evidence is not secret, and each release writes to the ledger: without
-    /// a limit, any holder of evidence could fill the disk.
+    /// Rate limit on key releases per contract and piece of evidence (D33). Evidence is not secret and every release
+    /// writes to the ledger, so without a limit anyone holding evidence could fill the disk.
     rates: Rates,
     steps: Limiter,
     threads: Semaphore,
     caches: Arc<Caches>,
-    /// Certificates of processors whose host passes on none, as most hosts of pods do.
+    /// Source of VCEK certificate chains for evidence that arrives without one, as it does from most pod hosts.
     certificates: Option<Certificates>,
-    /// Intel's collateral for pods, which send none.
+    /// Source of Intel TDX collateral, which pods do not send.
     collateral: Option<IntelService>,
-    /// Anybody can have documents fetched, and AMD limits how often the nodes may ask.
+    /// Limits concurrent certificate and collateral look-ups. Any caller can trigger a look-up, and AMD rate-limits the
+    /// nodes' requests.
     lookups: Semaphore,
 }
 
-/// Size of a burst of releases, in seconds of their rate.
+/// Burst allowance for key releases, expressed in seconds at the configured rate.
 const BURST_SECONDS: u32 = 10;
 
-/// Concurrent look-ups of certificates and collateral.
+/// Maximum number of concurrent certificate and collateral look-ups.
 const MAX_LOOKUPS: usize = 2;
 
-/// How long a request waits for a look-up. Pods that start together on one machine need the same certificates, which the first
-/// look-up keeps.
+/// Maximum time that a request waits for its turn to do a look-up. Pods that start together on one machine need the
+/// same certificates, which the first look-up caches.
 const LOOKUP_PATIENCE: Duration = Duration::from_secs(10);
 
 impl AttestedExecutor {
-    /// `releases_per_second` bounds how often one contract is released to one piece of evidence.
+    /// Creates an executor that allows `releases_per_second` key releases per contract and piece of evidence.
     ///
     /// # Errors
-    /// If the operating system has no randomness.
+    /// Fails if the operating system cannot provide random bytes.
     pub(crate) fn new(executor: Executor, releases_per_second: u32) -> crypto::Result<Self> {
         let threads = std::thread::available_parallelism().map_or(2, usize::from);
         Ok(Self {
@@ -89,20 +89,20 @@ impl AttestedExecutor {
         })
     }
 
-    /// Fetches the certificates of processors that are missing beside a report.
+    /// Enables fetching the VCEK certificate chain for SEV-SNP reports that arrive without one.
     pub(crate) fn with_certificates(mut self, certificates: Certificates) -> Self {
         self.certificates = Some(certificates);
         self
     }
 
-    /// Fetches Intel's collateral for quotes that come without it.
+    /// Enables fetching Intel collateral for TDX quotes that arrive without it.
     pub(crate) fn with_collateral(mut self, service: IntelService) -> Self {
         self.collateral = Some(service);
         self
     }
 
-    /// Adds the documents of the processor's maker to evidence that has none. If they are not found, the verification says what is
-    /// missing.
+    /// Adds the hardware vendor's certificates or collateral to evidence that lacks them. If they cannot be fetched,
+    /// verification later reports what is missing.
     async fn complete(&self, evidence: &mut dyn ParsedEvidence) {
         let report = evidence.snp_report().filter(|(_, chain)| chain.is_empty());
         let report = report.map(|(report, _)| report.to_vec());
@@ -121,22 +121,22 @@ impl AttestedExecutor {
         }
     }
 
-    /// Waits until a document may be fetched; `None` if others take too long.
+    /// Waits for a permit to fetch certificates or collateral. Returns `None` if other look-ups take too long.
     async fn lookup(&self) -> Option<SemaphorePermit<'_>> {
         let permit = tokio::time::timeout(LOOKUP_PATIENCE, self.lookups.acquire()).await;
         permit.ok()?.ok()
     }
 
-    /// Returns a nonce for evidence to bind (D28).
+    /// Issues a nonce for a caller to bind into its evidence (D28).
     ///
     /// # Errors
-    /// 500 if the operating system has no randomness.
+    /// Returns 500 if the operating system cannot provide random bytes.
     pub(crate) fn nonce(&self) -> Result<[u8; 32]> {
         self.nonces.issue().map_err(ApiError::internal)
     }
 
-    /// Runs a handler until its dependencies are resolved and its transaction is committed. When this returns, the record of a
-    /// release is durable, committed and signed.
+    /// Runs an attested handler, repeating it until its dependencies are resolved and its transaction is committed. On
+    /// return, any key release record is durable, committed and signed.
     pub(crate) async fn run<F>(&self, handler: F) -> Result<TransactionOutput>
     where
         F: FnMut(&mut Tx, &mut AttestedContext) -> AttestedResult + Send,
@@ -157,7 +157,8 @@ impl AttestedExecutor {
         Ok(TransactionOutput { output, tx_id })
     }
 
-    /// Verifies evidence that must bind a key, given as its SubjectPublicKeyInfo, and a nonce of this node, if there is one.
+    /// Verifies evidence and checks that it binds `key` (a DER SubjectPublicKeyInfo). If `nonce` is given, the evidence
+    /// must also bind it, and this node must have issued it.
     pub(crate) async fn verify(&self, document: Document, key: &[u8], nonce: Option<[u8; 32]>) -> Result<Proven> {
         let verifiers = self.verifiers.clone();
         let proven = self
@@ -203,17 +204,17 @@ impl AttestedExecutor {
         }
     }
 
-    /// Runs a slow step on a thread that may block, as many at a time as there are processors.
+    /// Runs a slow step on a blocking thread. At most one step per CPU runs at a time.
     async fn step<T: Send + 'static>(&self, step: impl FnOnce() -> T + Send + 'static) -> Result<T> {
         let _permit = self.steps.admit().inspect_err(|_| self.count_refusal())?;
         let _thread = self.threads.acquire().await.map_err(ApiError::internal)?;
         tokio::task::spawn_blocking(step).await.map_err(ApiError::internal)
     }
 
-    /// Counts a release.
+    /// Counts a key release against the rate limit for its contract and evidence.
     ///
     /// # Errors
-    /// 503 `TooManyReleases`, with the seconds after which a release is possible.
+    /// Returns 503 `TooManyReleases`, with the number of seconds after which to retry.
     fn admit_release(&self, contract: &str, evidence: &Digest) -> Result {
         if self.rates.admit(sha256_parts(&[evidence, contract.as_bytes()])) {
             return Ok(());
@@ -232,14 +233,14 @@ impl AttestedExecutor {
     }
 }
 
-/// One attested request: its dependencies are resolved once, however often its handler runs.
+/// The state of one attested request. Its dependencies are resolved only once, even if the handler is retried.
 struct AttestedDecision<'a, F> {
     shared: &'a AttestedExecutor,
     handler: F,
     context: AttestedContext,
-    /// Dependencies resolved so far.
+    /// Number of dependencies resolved so far.
     dependencies: usize,
-    /// Whether the release was counted among those of its evidence.
+    /// Whether this request has already been counted against the key release rate limit.
     is_rated: bool,
 }
 
@@ -251,7 +252,8 @@ where
 
     async fn decide(&mut self, base: &DecisionBase) -> Result<DecisionResult<Self::Value>> {
         let mut state = base.state.clone();
-        // An attempt may follow long after the request: what has ended by now is not released.
+        // Refresh the time, because a retry can run long after the request arrived and must not release anything that
+        // has since expired.
         self.context.set_now(now_millis());
         loop {
             let mut tx = Tx::new(state);
@@ -290,10 +292,10 @@ impl<F> AttestedDecision<'_, F> {
     }
 }
 
-/// Certificate chains and endorsements that each verifier caches.
+/// Number of certificate chains and endorsements that each verifier caches.
 const REMEMBERED: usize = 256;
 
-/// One verifier for each thread, so that threads do not wait for each other.
+/// A pool with one evidence verifier per thread, so that threads do not wait for each other.
 struct Verifiers(Vec<Mutex<Verifier>>);
 
 impl Verifiers {
@@ -305,7 +307,7 @@ impl Verifiers {
         )
     }
 
-    /// Verifies evidence with a verifier that is free.
+    /// Verifies evidence with the first idle verifier in the pool.
     fn verify(&self, evidence: &dyn ParsedEvidence) -> Result<Proven, Rejection> {
         let mut trail = Trail::default();
         for verifier in &self.0 {
@@ -327,7 +329,7 @@ impl Verifiers {
     }
 }
 
-/// The refusal of evidence.
+/// Returns the 401 `InvalidQuote` error for a node whose evidence is invalid.
 pub(crate) fn refused(why: impl ToString) -> ApiError {
     ApiError::new(
         401,
@@ -348,12 +350,12 @@ pub(crate) mod tests {
     use super::*;
     use crate::startup::tests::{Fixture, NOW};
 
-    /// The recorded evidence of a genuine container, and the digest of its container policy.
+    /// Evidence recorded from a genuine confidential container. `HOST_DATA` is the digest of its container policy.
     const EVIDENCE: &str = include_str!("../../../../tests/data/attestation/caci/encryption/attestation.json");
 
     const HOST_DATA: &str = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20";
 
-    /// Returns the request of a clean room for the secret `m_s` of contract `c`.
+    /// Returns a clean room's request for secret `m_s` of contract `c`.
     pub(crate) fn request() -> Input {
         let recorded: Value = serde_json::from_str(EVIDENCE).unwrap();
         let report = &recorded["report"]["snpCACI"];
@@ -372,7 +374,7 @@ pub(crate) mod tests {
         }
     }
 
-    /// Returns the request of the same clean room to charge 500 thousandths of the budget `privacy`.
+    /// Returns a request from the clean room of `request` to charge 500 thousandths to the `privacy` budget.
     fn charge() -> Input {
         let recorded: Value = serde_json::from_str(EVIDENCE).unwrap();
         let mut asked = request();
@@ -386,8 +388,8 @@ pub(crate) mod tests {
         asked
     }
 
-    /// Writes the accepted contract `c` with a secret, which it releases `most` times to the container of [`request`]. That can charge
-    /// its budget as often.
+    /// Stores the accepted contract `c` with one secret. The container from [`request`] can receive the secret `most`
+    /// times, and can charge the budget equally often.
     pub(crate) async fn accept_contract(executor: &Executor, most: usize) {
         let budgets = json!([{ "name": "privacy", "most": 500 * most }]);
         let terms = json!({ "limits": [{ "kind": "secret", "most": most }], "budgets": budgets });
@@ -454,7 +456,7 @@ pub(crate) mod tests {
         }
     }
 
-    /// Answers as Intel's service does for this collateral, and returns its address.
+    /// Starts a mock of Intel's collateral service that serves `collateral`, and returns its URL.
     fn intel(collateral: &Value) -> String {
         let text = |name: &str| collateral[name].as_str().unwrap().to_owned();
         let chain = |header: &str, name: &str| {

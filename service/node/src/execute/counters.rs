@@ -12,31 +12,30 @@ use prometheus_client::{
 
 use crate::api::actor::Actor;
 
-/// Buckets of durations, in seconds: from a read to a script that exhausts its budget.
+/// Histogram buckets in seconds, ranging from a fast read to a script that exhausts its time budget.
 const SECONDS: [f64; 12] = [
     0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.1, 0.25, 1.0, 5.0,
 ];
 
-/// Classes of status codes.
 const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
 
-/// Labels of one series.
+/// The label names and values of one metric series.
 pub(crate) type Labels = Vec<(&'static str, &'static str)>;
 
-/// Outcome of a script.
+/// The outcome of a script run, as a metric label.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ending {
-    /// It returned a result.
+    /// The script returned a result.
     Returned,
-    /// It threw an exception.
+    /// The script threw an exception.
     Failed,
-    /// It exceeded its time limit.
+    /// The script exceeded its time limit.
     TimeLimit,
-    /// It exceeded its memory limit, or crashed its process.
+    /// The script exceeded its memory limit or crashed its process.
     MemoryLimit,
-    /// The queue was full.
+    /// The script was not run because the queue was full.
     Busy,
-    /// The node could not run it.
+    /// The node was unable to run the script.
     NotRun,
 }
 
@@ -62,22 +61,22 @@ impl Ending {
     }
 }
 
-/// Reason for a response 503 that asks the client to retry.
+/// The reason for a 503 response that asks the client to retry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RefusalReason {
-    /// The queue of the commit thread is full.
+    /// The commit thread's queue is full.
     CommitPath,
-    /// The transaction was submitted, and not committed in time.
+    /// The transaction was submitted but not committed in time.
     Late,
     /// The member has too many governance requests in progress.
     Governance,
-    /// Too many queries read ledger files.
+    /// Too many queries are reading ledger files.
     Past,
-    /// Responses that clients have not read hold the memory of the interface.
+    /// Unread responses have exhausted the interface's response memory.
     Answer,
-    /// Too many attested requests, or too many releases to one piece of evidence.
+    /// There are too many attested requests, or too many key releases to one piece of evidence.
     CleanRoom,
-    /// Too many event streams.
+    /// Too many event streams are open.
     Stream,
 }
 
@@ -105,7 +104,8 @@ impl RefusalReason {
     }
 }
 
-/// The counters. Frequent series are resolved once, so that counting needs no lookup.
+/// Request, commit and script metrics. Frequently used series are resolved up front, so that recording a value needs no
+/// look-up.
 pub(crate) struct RequestCounters {
     requests: Family<Labels, Counter>,
     by_actor: [[Counter; CLASSES.len()]; Actor::ALL.len()],
@@ -153,7 +153,7 @@ fn seconds() -> Histogram {
 }
 
 impl RequestCounters {
-    /// Counts a response.
+    /// Records a response's status class and latency.
     pub(crate) fn request(&self, actor: Actor, status: u16, started: Instant) {
         let at = Actor::ALL.iter().position(|other| *other == actor).unwrap_or_default();
         let class = usize::from(status / 100).saturating_sub(1);
@@ -165,12 +165,12 @@ impl RequestCounters {
         }
     }
 
-    /// Counts a committed transaction and the time since it was submitted.
+    /// Records the time from a transaction's submission to its commit.
     pub(crate) fn commit(&self, took: Duration) {
         self.commit_seconds.observe(took.as_secs_f64());
     }
 
-    /// Counts a refusal.
+    /// Records a request that was rejected with a 503 response.
     pub(crate) fn refused(&self, reason: RefusalReason) {
         let at = RefusalReason::ALL
             .iter()
@@ -181,7 +181,7 @@ impl RequestCounters {
         }
     }
 
-    /// Counts a script.
+    /// Records a script run's outcome and duration.
     pub(crate) fn script(&self, ending: Ending, took: Duration) {
         let at = Ending::ALL
             .iter()
@@ -193,7 +193,7 @@ impl RequestCounters {
         self.script_seconds.observe(took.as_secs_f64());
     }
 
-    /// Registers the counters, under names with the prefix of the registry.
+    /// Registers all metrics with `registry`, which adds its prefix to their names.
     pub(crate) fn register(&self, registry: &mut Registry) {
         registry.register(
             "http_requests",
@@ -212,21 +212,21 @@ impl RequestCounters {
     }
 }
 
-/// How often issuers were asked for their keys, since the node started.
+/// Counts the attempts to fetch token issuer keys since the node started.
 #[derive(Debug, Default)]
 pub struct JwtCounters {
     successes: AtomicU64,
     failures: AtomicU64,
 }
 
-/// The numbers at one moment (CCF, `/node/jwt_keys/refresh/metrics`).
+/// A snapshot of the issuer key refresh counters, as CCF reports them at `/node/jwt_keys/refresh/metrics`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Counts {
-    /// Issuers that were asked, each time.
+    /// Total number of key fetches across all issuers.
     pub attempts: u64,
-    /// Requests that were answered with valid keys.
+    /// Number of fetches that returned valid keys.
     pub successes: u64,
-    /// All other requests.
+    /// Number of fetches that did not return valid keys.
     pub failures: u64,
 }
 
@@ -236,7 +236,7 @@ impl JwtCounters {
         counter.fetch_add(1, Relaxed);
     }
 
-    /// The numbers now.
+    /// Returns the current counter values.
     #[must_use]
     pub fn read(&self) -> Counts {
         let successes = self.successes.load(Relaxed);

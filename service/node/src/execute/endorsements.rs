@@ -1,4 +1,5 @@
-//! Endorsements of earlier service identities, for the receipts of their transactions.
+//! Endorsements of previous service identities, which are attached to receipts for the transactions that those
+//! identities signed.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -21,22 +22,22 @@ use crate::{
     keys::{certificates::of_service, keystore::Identity},
 };
 
-/// Certifies the keys that the service had before its recoveries.
+/// Endorses the keys that the service used before each disaster recovery.
 pub(crate) struct Endorsements {
     identity: Arc<Identity>,
     made: Mutex<Made>,
 }
 
-/// The endorsements of this process, by the certificate (PEM) of the earlier identity.
+/// The endorsements that this process has created, keyed by the previous identity's PEM certificate.
 #[derive(Default)]
 struct Made {
-    /// PEM of the certificate that issued `certificates`.
+    /// The PEM service certificate that issued the entries in `certificates`.
     issuer: String,
     certificates: HashMap<String, String>,
     messages: HashMap<String, Vec<u8>>,
 }
 
-/// A record in [`RECOVERIES`], without the members that are not needed here.
+/// The fields of a [`RECOVERIES`] record that are needed for endorsements.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Recovery {
@@ -45,7 +46,7 @@ struct Recovery {
     previous_service_identity: String,
 }
 
-/// An earlier identity of the service, and its transactions.
+/// A previous service identity and the range of transactions that it signed.
 struct Earlier {
     certificate: String,
     first: String,
@@ -60,11 +61,11 @@ impl Endorsements {
         }
     }
 
-    /// Returns the certificate (PEM) that the current service issued for the identity that signed transaction `seqno`;
-    /// `None` if the current identity signed it.
+    /// Returns a PEM certificate in which the current service endorses the identity that signed transaction `seqno`.
+    /// Returns `None` if the current identity signed the transaction.
     ///
     /// # Errors
-    /// 500 for a damaged record.
+    /// Returns 500 if a recovery record is corrupt.
     pub(crate) fn certificate(&self, state: &State, seqno: u64) -> Result<Option<String>> {
         let Some(earlier) = signer(state, seqno)? else {
             return Ok(None);
@@ -86,11 +87,12 @@ impl Endorsements {
         Ok(Some(endorsed))
     }
 
-    /// Returns the same endorsement as a COSE_Sign1 message, in the form that CCF records at the end of a recovery.
-    /// `signed_root` returns the Merkle root that a signature transaction signed.
+    /// Returns the endorsement of the identity that signed transaction `seqno` as a COSE_Sign1 message, in the form
+    /// that CCF records at the end of a recovery. `signed_root` must return the Merkle root that a given signature
+    /// transaction signed.
     ///
     /// # Errors
-    /// 500 for a damaged record; those of `signed_root`.
+    /// Returns 500 if a recovery record is corrupt, or any error from `signed_root`.
     pub(crate) fn message(
         &self,
         state: &State,
@@ -127,7 +129,7 @@ impl Endorsements {
     }
 }
 
-/// Returns the earlier identity that signed a transaction; `None` for the current one.
+/// Returns the previous service identity that signed transaction `seqno`, or `None` if the current identity signed it.
 fn signer(state: &State, seqno: u64) -> Result<Option<Earlier>> {
     let mut found: Option<Earlier> = None;
     for (_, stored) in state.iter(RECOVERIES) {
@@ -148,24 +150,24 @@ fn signer(state: &State, seqno: u64) -> Result<Option<Earlier>> {
     Ok(found)
 }
 
-/// Queries that read ledger files at the same time: each occupies a thread.
+/// Maximum number of queries that read ledger files concurrently. Each occupies a thread.
 const MAX_READING: usize = 16;
 
-/// Queries that read ledger files or wait for a thread.
+/// Limit on ledger queries that are running or waiting for a thread.
 pub(crate) const LEDGER_QUERIES: Limit = Limit::slots("ledger queries", 512);
 
-/// Runs queries for old receipts and histories, which read ledger files and may take long on a busy disk.
+/// Runs queries for old receipts and histories. These queries read ledger files and can be slow on a busy disk.
 pub(crate) struct LedgerQueries {
     limiter: Limiter,
     queue: Arc<Mutex<QueryQueue>>,
 }
 
-/// Queries that wait for a thread. A thread takes one after the other: waking another one for each would take a good part of the
-/// time of a short query.
+/// Ledger queries that are waiting for a thread. Each thread runs queries back to back, because waking a new thread
+/// would take a large share of a short query's time.
 #[derive(Default)]
 struct QueryQueue {
     waiting: VecDeque<Box<dyn FnOnce() + Send>>,
-    /// Number of threads that take queries until none waits.
+    /// Number of threads that are currently draining the queue.
     threads: usize,
 }
 
@@ -179,10 +181,11 @@ impl Default for LedgerQueries {
 }
 
 impl LedgerQueries {
-    /// Runs a query on a thread that may block. It occupies the thread until it ends, even if its client has gone.
+    /// Runs a query on a blocking thread. Once started, the query occupies the thread until it finishes, even if its
+    /// client disconnects.
     ///
     /// # Errors
-    /// 503 `TooManyPendingTransactions` over [`LEDGER_QUERIES`].
+    /// Returns 503 `TooManyPendingTransactions` if the [`LEDGER_QUERIES`] limit is exceeded.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         counters: &RequestCounters,
@@ -195,12 +198,12 @@ impl LedgerQueries {
         let (sender, answer) = oneshot::channel();
         self.start(Box::new(move || {
             if sender.is_closed() {
-                // The client has gone while this waited for a thread.
+                // The client disconnected while the query was waiting for a thread.
                 return;
             }
             let found = query();
             drop(permit);
-            // Fails if the client has gone.
+            // Sending fails only if the client has disconnected.
             let _ = sender.send(found);
         }));
         answer
@@ -219,7 +222,7 @@ impl LedgerQueries {
     }
 }
 
-/// Runs queries until none waits.
+/// Runs queued queries until the queue is empty.
 fn run_queries(queue: &Mutex<QueryQueue>) {
     loop {
         let mut state = queue.lock();
@@ -228,7 +231,7 @@ fn run_queries(queue: &Mutex<QueryQueue>) {
             return;
         };
         drop(state);
-        // The panic hook reports a panic, and the client gets an error.
+        // If the query panics, the panic hook logs it and the client receives an error.
         let _ = catch_unwind(AssertUnwindSafe(query));
     }
 }
@@ -263,7 +266,7 @@ mod tests {
             asked.spawn(async move {
                 let read = move || {
                     running.fetch_add(1, SeqCst);
-                    // The end of the channel lets all of them go on.
+                    // Block until the channel is closed, which releases all queries together.
                     gate.lock().unwrap().recv().unwrap_err();
                 };
                 queries.run(&counters, read).await

@@ -1,7 +1,7 @@
-//! Runs decisions in transactions until these are committed.
+//! Runs decisions in transactions, retrying until they commit.
 //!
-//! Concurrency is optimistic: a decision runs on a state without locks, and runs again on a newer one if something that it has
-//! read was changed before its transaction found its place.
+//! Concurrency control is optimistic. A decision runs against a state snapshot without locks. If anything that it read
+//! changes before its transaction is ordered, the decision runs again on a newer state.
 
 use std::{
     future::Future,
@@ -15,26 +15,25 @@ use replication::{CommittedState, ExclusiveSlot, PendingTransaction, Replica, Su
 
 use crate::execute::counters::{RefusalReason, RequestCounters};
 
-/// How long a client waits for the commit path. A disk that stalls for longer does not keep its requests, too.
+/// Maximum time that a request waits for the commit path, so that a stalled disk does not hold requests indefinitely.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Code of errors for requests that only the primary can carry out, and of which nothing was done.
+/// Error code for a request that needs the primary and has not been processed.
 pub(crate) const NO_PRIMARY: &str = "PrimaryNotFound";
 
-/// An answer, and the transaction that it is about: the one that was written, or the one whose state was read.
+/// A handler's output and the transaction that it relates to.
 #[derive(Debug)]
 pub struct TransactionOutput {
-    /// The answer of the handler.
     pub output: Output,
-    /// The transaction.
+    /// The transaction that was written or, for a read, the last transaction in the state that was read.
     pub tx_id: TxId,
 }
 
-/// The state that a decision runs on.
+/// The state against which a decision is evaluated.
 pub(crate) struct DecisionBase {
-    /// The newest state, which may rest on transactions that are not committed yet.
+    /// The latest state, which may include transactions that are not yet committed.
     pub(crate) state: State,
-    /// The newest committed one.
+    /// The latest committed state.
     pub(crate) committed: Arc<CommittedState>,
 }
 
@@ -47,41 +46,43 @@ impl From<Arc<CommittedState>> for DecisionBase {
     }
 }
 
-/// The result of a decision on one state.
+/// The result of evaluating a decision against one state.
 pub(crate) enum DecisionResult<T> {
-    /// Writes, and the value that stands once they are committed.
+    /// A transaction to commit, and the value to return once it is committed.
     Write(PendingTransaction, T),
-    /// A value that rests on the state at this transaction. Nothing is written.
+    /// A value derived from the state at the given transaction. Nothing is written.
     Read(T, TxId),
-    /// A refusal that rests on the state at this transaction. Nothing is written.
+    /// A rejection based on the state at the given transaction. Nothing is written.
     Refused(ApiError, TxId),
 }
 
-/// Something to decide on a state, again on a newer one if its transaction conflicts.
+/// An operation that is evaluated against a state, and re-evaluated against a newer state if its transaction conflicts.
 pub(crate) trait StateDecision: Send {
     type Value: Send;
 
-    /// Decides on one state.
+    /// Evaluates the decision against one state.
     ///
     /// # Errors
-    /// Refusals that do not rest on the state.
+    /// Returns only errors that do not depend on the state. A rejection that depends on the state is returned as
+    /// `DecisionResult::Refused`.
     fn decide(&mut self, base: &DecisionBase) -> impl Future<Output = Result<DecisionResult<Self::Value>>> + Send;
 }
 
-/// How often a decision runs whose transactions conflict.
+/// The retry policy for a decision whose transaction conflicts.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Retries {
     attempts: usize,
-    /// Attempts beside other transactions. Later ones hold an exclusive slot, in which nothing can conflict.
+    /// Number of attempts that run concurrently with other transactions. Later attempts hold an exclusive slot, in
+    /// which no conflict is possible.
     optimistic: usize,
     slot: Duration,
 }
 
 impl Retries {
-    /// For fast handlers (CCF: 30 attempts).
+    /// The policy for fast handlers: 30 optimistic attempts, as in CCF.
     pub(crate) const HANDLER: Self = Self::optimistic(30);
 
-    /// So many attempts beside other transactions.
+    /// Creates a policy with `attempts` optimistic attempts and no exclusive slot.
     pub(crate) const fn optimistic(attempts: usize) -> Self {
         Self {
             attempts,
@@ -90,7 +91,8 @@ impl Retries {
         }
     }
 
-    /// So many attempts beside other transactions, then three in an exclusive slot of this duration, which may run out.
+    /// Creates a policy with `optimistic` optimistic attempts, followed by three attempts in an exclusive slot. Each
+    /// slot expires after the duration `slot`.
     pub(crate) const fn then_exclusive(optimistic: usize, slot: Duration) -> Self {
         Self {
             attempts: optimistic + 3,
@@ -100,7 +102,7 @@ impl Retries {
     }
 }
 
-/// Runs decisions until their transactions are committed. Clones share everything.
+/// Runs decisions, retrying until their transactions commit. Clones share the same state.
 #[derive(Clone)]
 pub(crate) struct Executor {
     replica: Replica,
@@ -138,11 +140,11 @@ impl Executor {
         self.replica.state()
     }
 
-    /// Runs a handler that may write. When this returns, its writes are durable, committed and signed, and the state that it read
-    /// is committed.
+    /// Runs a handler that may write. On return, the handler's writes are durable, committed and signed, and the state
+    /// that it read is committed.
     ///
     /// # Errors
-    /// The refusal of the handler, or the reason why its transaction cannot be committed.
+    /// Returns the handler's error, or the reason why its transaction could not be committed.
     pub(crate) async fn write<F>(&self, handler: F) -> Result<TransactionOutput>
     where
         F: FnMut(&mut Tx) -> Result<Output> + Send,
@@ -151,16 +153,16 @@ impl Executor {
         Ok(TransactionOutput { output, tx_id })
     }
 
-    /// Runs a decision until its transaction is committed, and returns its value with the transaction.
+    /// Runs a decision, retrying until its transaction commits. Returns the decision's value and the transaction ID.
     ///
     /// # Errors
-    /// The refusal of the decision, or the reason why its transaction cannot be committed.
+    /// Returns the decision's error, or the reason why its transaction could not be committed.
     pub(crate) async fn execute<D: StateDecision>(
         &self,
         retries: Retries,
         mut decision: D,
     ) -> Result<(D::Value, TxId)> {
-        // Before the state: see `Replica::confirm_leadership`.
+        // The view must be read before the state. See `Replica::confirm_leadership`.
         let mut view = self.replica.view();
         let mut base = DecisionBase::from(self.committed());
         for attempt in 0..retries.attempts {
@@ -176,7 +178,8 @@ impl Executor {
                 DecisionResult::Read(value, seen) => (Ok(value), seen),
                 DecisionResult::Refused(error, seen) => (Err(error), seen),
                 DecisionResult::Write(transaction, value) => {
-                    // Otherwise the request would free an outdated state before it is answered.
+                    // Drop the state now, so that the request does not have to free an outdated state just before it
+                    // responds.
                     drop(base);
                     match self.submit(slot, transaction).await {
                         Ok(tx_id) => return Ok((value, tx_id)),
@@ -200,10 +203,13 @@ impl Executor {
         Err(too_many_conflicts(retries.attempts))
     }
 
-    /// Confirms an answer that rests on the state at transaction `seen` and writes nothing. That transaction must be
-    /// committed, and no other node may have taken over before the decision: a deposed leader would release what a later
-    /// transaction has withdrawn. So would a new one that does not know yet what its predecessor has committed last; hence the
-    /// answer holds only if the state was read in the returned view.
+    /// Confirms a read-only result that is based on the state at transaction `seen`, and returns the view in which this
+    /// node's leadership was confirmed.
+    ///
+    /// `seen` must be committed, and no other node may have taken over before the decision. Otherwise a deposed leader
+    /// could release something that a later transaction has withdrawn. A new leader that does not yet know its
+    /// predecessor's last commits could do the same, so the result is valid only if the state was read in the returned
+    /// view.
     async fn confirm(&self, seen: TxId) -> Result<u64> {
         if seen.seqno > self.committed().state.tx_id().seqno {
             self.in_time(self.replica.wait_for_commit(seen.seqno)).await?;
@@ -241,7 +247,7 @@ impl Executor {
     }
 }
 
-/// A handler without I/O. Responses other than 2xx write nothing.
+/// Adapts a handler that does no I/O to a [`StateDecision`]. Writes are discarded unless the response status is 2xx.
 struct HandlerDecision<F>(F);
 
 impl<F: FnMut(&mut Tx) -> Result<Output> + Send> StateDecision for HandlerDecision<F> {
@@ -259,14 +265,14 @@ impl<F: FnMut(&mut Tx) -> Result<Output> + Send> StateDecision for HandlerDecisi
     }
 }
 
-/// Why a transaction is not (known to be) committed.
+/// The reason why a transaction is not committed, or is not known to be committed.
 #[derive(Debug)]
 enum NotCommitted {
-    /// Something that it has read was changed; this is the newest state.
+    /// Something that the transaction read has changed. Carries the latest state.
     Conflict(Box<State>),
-    /// It may be committed yet.
+    /// The wait timed out, but the transaction may still be committed.
     Late,
-    /// The refusal of the commit path.
+    /// The commit path rejected the transaction for another reason.
     Other(SubmitError),
 }
 

@@ -1,7 +1,8 @@
-//! Signed statements about the host data of joining nodes, as in CCF 7: the service has registered them itself, and a program of the
-//! members judges them.
+//! Verifies signed statements about a joining node's host data, as CCF 7 does. A statement must be registered with this
+//! service, and must be accepted by a policy script that the members have set.
 //!
-//! CCF takes issuers with an EC key only. Here RSA is accepted too, since Microsoft and others sign their releases with it.
+//! CCF accepts only issuers with an EC key. cgs also accepts RSA keys, because Microsoft and other publishers sign
+//! their software with RSA.
 
 use ::attestation::{
     Rejection, Trail,
@@ -17,14 +18,15 @@ use serde_json::{Map, Value, json};
 
 use crate::execute::{attested::refused, service::NodeService};
 
-/// Verifiable data structure of CCF's ledger, in receipts.
+/// The identifier of CCF's ledger as the verifiable data structure in a COSE receipt.
 const CCF_LEDGER: u64 = 2;
 
 impl NodeService {
-    /// Adds the accepted statement about its host data to the claims of a node, if the join policy does not list them.
+    /// Verifies a signed statement about a node's host data and adds it to the node's claims. Does nothing if the join
+    /// policy already lists the host data.
     ///
     /// # Errors
-    /// 401 `InvalidQuote` with the failed check, or the reason that the program of the members gives.
+    /// Returns 401 `InvalidQuote` with the check that failed, or with the reason given by the members' policy script.
     pub(crate) async fn add_host_data_statement(&self, claims: &mut Claims, message: &[u8]) -> Result {
         let mut tx = Tx::new(self.state());
         if tx.has(NODES_SNP_HOST_DATA, claims.host_data.as_bytes()) {
@@ -45,7 +47,8 @@ impl NodeService {
     }
 }
 
-/// Verifies a statement about these host data that this service has registered. Also returns what the program judges.
+/// Verifies that `message` is a statement about `host_data` and is registered with this service. Also returns the input
+/// for the members' policy script.
 fn verify(tx: &mut Tx, host_data: &str, message: &[u8]) -> Result<(VerifiedStatement, Value), String> {
     let text = |why: &dyn ToString| why.to_string();
     let keys = service_keys(tx).map_err(|why| why.message)?;
@@ -55,7 +58,7 @@ fn verify(tx: &mut Tx, host_data: &str, message: &[u8]) -> Result<(VerifiedState
         own.trust(receipt.ledger(), keys.iter().cloned().map(LedgerKey::of));
     }
     let verified = statement::verify(message, &own, &mut Trail::new()).map_err(|why| text(&why))?;
-    // A key from before a recovery could be stolen by now, so a receipt alone is not enough.
+    // A receipt alone is not enough, because a service key from before a recovery may since have been stolen.
     if !is_registered(tx, message).map_err(|why| why.message)? {
         return Err(
             "the statement is not registered with this service. Register it with `cgs software register`".into(),
@@ -84,7 +87,7 @@ fn verify(tx: &mut Tx, host_data: &str, message: &[u8]) -> Result<(VerifiedState
     ))
 }
 
-/// Returns the protected header as CCF shows it to the program.
+/// Returns the statement's protected header in the JSON form that CCF passes to the policy script.
 fn describe_header(message: &Sign1) -> Value {
     let chain = message.x5chain().unwrap_or_default().into_iter();
     let chain = chain.filter_map(|der| Some(Certificate::from_der(der).ok()?.to_pem()));

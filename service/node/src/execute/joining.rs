@@ -1,4 +1,4 @@
-//! Takes nodes into the service: verifies their evidence, records them, and gives keys to those that are trusted.
+//! Admits nodes to the service: verifies their evidence, records them, and gives the service keys to trusted nodes.
 
 use ::attestation::{Caci, Document};
 use base64::prelude::*;
@@ -25,10 +25,11 @@ use crate::{
 };
 
 impl NodeService {
-    /// Records a node that asks to join, after verifying its evidence. `key` is the key that it has proven to hold.
+    /// Verifies a joining node's evidence and records the node. `key` is the public key with which the node
+    /// authenticated.
     ///
     /// # Errors
-    /// 401 `InvalidQuote`; others as [`join::join`].
+    /// Returns 401 `InvalidQuote` for invalid evidence, or any error from [`join::join`].
     pub(crate) async fn register_node(&self, key: &PublicKey, request: JoinRequest) -> Result {
         let used = replication::format_level(&self.committed().state);
         if request.format_level < used {
@@ -70,12 +71,14 @@ impl NodeService {
         Ok(())
     }
 
-    /// Returns the status of a node, with the keys of the service if it is trusted. The state that decides includes
-    /// everything committed before, so a node that was removed gets nothing.
+    /// Returns a joining node's status, together with the service keys if the node is trusted. The read is
+    /// linearisable, so a node that has been removed receives nothing.
     ///
     /// # Errors
-    /// 404 `NodeUnknown`, 403 `NodeRetired`; 503 if this node is not the primary, and `NodeVotes` for a removed node while the group
-    /// counts its vote: it ends when it hears that it was removed, and without it there may be no majority to take the vote away.
+    /// - 404 `NodeUnknown` or 403 `NodeRetired`.
+    /// - 503 if this node is not the primary.
+    /// - 503 `NodeVotes` if the node has been removed but is still a voter. A node exits when it learns of its removal,
+    ///   and without it there may be no quorum to remove its vote.
     pub(crate) async fn admission(&self, key: &PublicKey) -> Result<(JoinResponse, TxId)> {
         let committed = self.replica().read_linearizable().await.map_err(|_| not_primary())?;
         let state = &committed.state;
@@ -108,20 +111,19 @@ impl NodeService {
         ))
     }
 
-    /// Returns whether a node votes in the group.
     fn votes(&self, node_id: &str) -> bool {
         let members = self.replica().group().members;
         members.get(node_id).is_some_and(|member| member.is_voter)
     }
 
-    /// Collects what the trusted node `id` needs.
+    /// Collects the keys, certificates and peers that the trusted node `id` needs in order to join.
     fn network_info(&self, state: &State, id: &str) -> Result<NetworkInfo> {
         let certificate = state.get(tables::NODES_ENDORSED_CERTIFICATES, id.as_bytes());
         let certificate =
             certificate.ok_or_else(|| ApiError::internal(format!("node {id} is trusted but has no certificate")))?;
         let service = certificates::of_service(state, self.identity()).map_err(ApiError::internal)?;
         let key = self.identity().service_key.to_pem().map_err(ApiError::internal)?;
-        // A rekey that is not committed yet reaches the node by the ledger.
+        // The node receives any rekey that is not yet committed through ledger replication.
         let secrets = self.replica().secrets().up_to(state.tx_id().seqno + 1);
         let secret = |secret: &Secret| LedgerSecret {
             version: secret.version(),
@@ -142,7 +144,7 @@ impl NodeService {
         })
     }
 
-    /// Verifies the evidence of a node, and returns its claims.
+    /// Verifies a joining node's evidence and returns its claims.
     async fn prove(&self, key: &PublicKey, request: &JoinRequest) -> Result<Claims> {
         let QuoteInfo {
             format,
@@ -170,9 +172,10 @@ impl NodeService {
                         .transpose()?,
                     endorsed_tcb: endorsed_tcb.clone(),
                 });
-                // The agent of a container binds no nonce. Nothing is lost without one: the report binds the key that the node has just
-                // proven in its TLS handshake, and software that the join policy allows keeps this key to its own guest. So an earlier
-                // report is of use to that guest only.
+                // The nonce is optional, because a container's attestation agent cannot bind one. This is safe: the
+                // report binds the key that the node has just proved in its TLS handshake, and software allowed by the
+                // join policy never lets that key leave its guest. An old report is therefore useful only to that same
+                // guest.
                 let proven = self.verify_evidence(document, key.spki_der(), request.nonce()?).await?;
                 claims(&proven).ok_or_else(|| refused("it does not contain a hardware attestation report"))
             }
@@ -183,7 +186,7 @@ impl NodeService {
     }
 }
 
-/// Reads the claims of a node on the virtual platform, which prove nothing.
+/// Reads the claims of a node on the virtual platform. These claims prove nothing.
 fn unprotected(key: &PublicKey, quote: &[u8]) -> Result<Claims> {
     let Document::Virtual(evidence) = Document::from_json(quote).map_err(refused)? else {
         return Err(refused("its format is not Insecure_Virtual"));
@@ -207,7 +210,7 @@ fn not_primary() -> ApiError {
     ApiError::new(503, "PrimaryNotFound", text).with_header("retry-after", "1")
 }
 
-/// Returns the record of a joining node in `nodes.info`, without its status.
+/// Builds a joining node's `nodes.info` record, without the status field.
 fn record(key: &PublicKey, request: &JoinRequest, claims: &Claims) -> Value {
     let measurement = match claims.platform {
         Platform::Virtual => hex::encode(&claims.measurement),
@@ -232,8 +235,8 @@ fn record(key: &PublicKey, request: &JoinRequest, claims: &Claims) -> Value {
     record
 }
 
-/// Returns the other nodes that have the ledger, with their addresses: those that are trusted, and retired ones that have
-/// not left yet. The last of them may be retired, and wait for the joining one.
+/// Returns the ID and address of each other node that holds the ledger: the trusted nodes, and retired nodes that have
+/// not left yet. The only remaining node may be a retired one that is waiting for the joining node to replace it.
 fn peers(state: &State, id: &str) -> Vec<Peer> {
     let others = directory::others(state, id).filter(|(_, address)| !address.is_empty());
     others.map(|(node_id, address)| Peer { node_id, address }).collect()

@@ -1,7 +1,8 @@
-//! Token issuers whose keys are wanted before their next refresh, because a token names a key that is not known.
+//! Tracks the token issuers whose keys must be fetched ahead of the next scheduled refresh, because a token refers to
+//! an unknown key.
 //!
-//! Anybody can invent such a token. So an issuer is asked at most once a minute for this reason, however many tokens come, and the
-//! number of requests that wait for it is limited.
+//! Anyone can forge such a token. Each issuer is therefore fetched on demand at most once a minute, regardless of how
+//! many tokens arrive, and the number of requests that wait for the fetch is limited.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -11,16 +12,17 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-/// Shortest time between two requests to an issuer for this reason.
+/// Minimum interval between on-demand key fetches from one issuer.
 const PAUSE: Duration = Duration::from_secs(60);
 
-/// How long a request waits for the keys of the issuers.
+/// Maximum time that a request waits for issuer keys to be fetched.
 const WAIT: Duration = Duration::from_secs(5);
 
-/// Maximum number of requests that wait for an issuer. Others are answered with the keys that are known.
+/// Maximum number of requests that wait for one issuer's keys. Further requests are handled with the keys that are
+/// already known.
 const MAX_WAITING: usize = 256;
 
-/// The wanted keys of a service. Only the primary asks issuers.
+/// The pending on-demand fetches of token issuer keys. Only the primary contacts issuers.
 #[derive(Default)]
 pub(crate) struct WantedKeys {
     issuers: Mutex<BTreeMap<String, Wanted>>,
@@ -34,21 +36,22 @@ struct Wanted {
 }
 
 impl WantedKeys {
-    /// Has the keys of these issuers fetched, and waits for them for a limited time.
+    /// Requests a fetch of these issuers' keys, and waits a limited time for it to finish.
     pub(crate) async fn fetched(&self, issuers: &[String]) {
         let now = Instant::now();
         let waits: Vec<_> = issuers.iter().filter_map(|issuer| self.add(issuer, now)).collect();
         let all = async {
             for mut wait in waits {
-                // The sender is kept for longer than this waits.
+                // The wait cannot fail, because the sender outlives the timeout.
                 let _ = wait.wait_for(|is_fetched| *is_fetched).await;
             }
         };
-        // The caller reads the keys that are known by then.
+        // On timeout, the caller proceeds with whichever keys are available.
         let _ = timeout(WAIT, all).await;
     }
 
-    /// Returns a value that tells when the keys of an issuer are fetched; `None` if there is nothing to wait for.
+    /// Requests a fetch of an issuer's keys, and returns a receiver that becomes `true` when the fetch finishes.
+    /// Returns `None` if the caller should not wait.
     fn add(&self, issuer: &str, now: Instant) -> Option<watch::Receiver<bool>> {
         let mut issuers = self.issuers.lock();
         issuers.retain(|_, wanted| now.saturating_duration_since(wanted.since) < PAUSE);
@@ -64,12 +67,12 @@ impl WantedKeys {
         (!is_over).then(|| wanted.is_fetched.subscribe())
     }
 
-    /// Returns once [`Self::take`] may have issuers.
+    /// Waits until [`Self::take`] may have new issuers to return.
     pub(crate) async fn added(&self) {
         self.added.notified().await;
     }
 
-    /// Returns the issuers to ask, each once.
+    /// Returns the issuers whose keys need fetching. Each requested fetch is returned only once.
     pub(crate) fn take(&self) -> Vec<String> {
         let mut issuers = self.issuers.lock();
         let new = issuers.iter_mut().filter(|(_, wanted)| !wanted.is_taken);
@@ -80,7 +83,7 @@ impl WantedKeys {
         .collect()
     }
 
-    /// Ends the waits for an issuer.
+    /// Marks an issuer's fetch as finished, which wakes the requests that are waiting for it.
     pub(crate) fn end(&self, issuer: &str) {
         if let Some(wanted) = self.issuers.lock().get(issuer) {
             wanted.is_fetched.send_replace(true);

@@ -1,21 +1,22 @@
-//! How often somebody may have something written to the ledger.
+//! Per-caller rate limiting for requests that write to the ledger.
 
 use std::{collections::HashMap, time::Instant};
 
 use crypto::Digest;
 use supervisor::Mutex;
 
-/// Tracked callers. If there are more, all start with a full burst again.
+/// Maximum number of callers that are tracked. When the limit is reached, every caller's bucket is reset to a full
+/// burst.
 const MAX_CALLERS: usize = 16_384;
 
-/// A token bucket for each caller, which a digest identifies.
+/// A rate limiter with one token bucket per caller. Callers are identified by a digest.
 pub(super) struct Rates {
     per_second: u32,
     burst: u32,
     left: Mutex<HashMap<Digest, Left>>,
 }
 
-/// What is left of a burst at a time.
+/// The number of tokens remaining in a caller's bucket at a given time.
 struct Left {
     count: f64,
     at: Instant,
@@ -30,12 +31,12 @@ impl Rates {
         }
     }
 
-    /// Returns how many a caller may have in a second, after its burst.
+    /// Returns the sustained number of requests per second allowed for each caller.
     pub(super) fn per_second(&self) -> u32 {
         self.per_second
     }
 
-    /// Counts one for a caller; returns `false` if it has to wait.
+    /// Takes one token from the caller's bucket. Returns `false` if the bucket is empty.
     pub(super) fn admit(&self, caller: Digest) -> bool {
         self.admit_at(caller, Instant::now())
     }

@@ -26,23 +26,24 @@ use crate::{
     keys::keystore::Identity,
 };
 
-/// Time that the response to a signed request waits for the resolution of other open proposals.
+/// Maximum time that the response to a signed request waits for other open proposals to be re-evaluated.
 const ANSWER_WITHIN: Duration = Duration::from_millis(400);
 
-/// Signed statements that each admitted publisher can register without a member: in a second, and at once.
+/// Sustained rate at which each admitted publisher can register signed statements without a member.
+/// `STATEMENTS_AT_ONCE` is the burst allowance.
 const STATEMENTS_PER_SECOND: u32 = 1;
 const STATEMENTS_AT_ONCE: u32 = 100;
 
-/// Progress of resolving open proposals again after changes of the electorate or of the rules.
+/// Tracks the re-evaluation of open proposals after a change to the voting members or the rules.
 #[derive(Default)]
 pub(crate) struct ResolvedAgain {
-    /// Seqno up to which all changes were taken into account.
+    /// The seqno up to which all changes have been taken into account.
     pub(crate) up_to: AtomicU64,
-    /// Held while proposals are resolved.
+    /// Held while proposals are being re-evaluated.
     pub(crate) turn: Mutex<()>,
 }
 
-/// The operations of the service that the API calls. Clones share everything.
+/// The service operations that the HTTP API calls. Clones share the same state.
 #[derive(Clone)]
 pub struct NodeService {
     inner: Arc<Inner>,
@@ -80,25 +81,25 @@ impl NodeService {
         Self { inner: Arc::new(inner) }
     }
 
-    /// Returns the committed state. Never waits.
+    /// Returns the committed state without blocking.
     #[must_use]
     pub fn committed(&self) -> Arc<CommittedState> {
         self.inner.executor.replica().committed()
     }
 
-    /// Returns the tables of the committed state.
+    /// Returns the committed key-value state.
     #[must_use]
     pub fn state(&self) -> State {
         self.inner.executor.state()
     }
 
-    /// Returns the identity and configuration of this node.
+    /// Returns this node's identity and configuration.
     #[must_use]
     pub fn node(&self) -> &NodeInfo {
         &self.inner.node
     }
 
-    /// Returns the keys of the service and of this node.
+    /// Returns the service's keys and this node's keys.
     pub(crate) fn identity(&self) -> &Identity {
         self.inner.governance.identity()
     }
@@ -117,13 +118,13 @@ impl NodeService {
         self.inner.executor.counters()
     }
 
-    /// Returns the counters of requests to token issuers for their keys.
+    /// Returns the counters for token issuer key fetches.
     #[must_use]
     pub fn jwt_refresh(&self) -> &counters::JwtCounters {
         &self.inner.jwt_refresh
     }
 
-    /// Returns the token issuers whose keys are wanted before their next refresh.
+    /// Returns the set of token issuers whose keys should be fetched ahead of the next scheduled refresh.
     pub(crate) fn wanted_keys(&self) -> &WantedKeys {
         &self.inner.wanted_keys
     }
@@ -132,11 +133,11 @@ impl NodeService {
         self.inner.executor.replica()
     }
 
-    /// Runs a handler that may write. When this returns, its writes are durable, committed and signed, and the state that it read
-    /// is committed.
+    /// Runs a handler that may write. On return, the handler's writes are durable, committed and signed, and the state
+    /// that it read is committed.
     ///
     /// # Errors
-    /// The refusal of the handler, or the reason why its transaction cannot be committed.
+    /// Returns the handler's error, or the reason why its transaction could not be committed.
     pub async fn write<F>(&self, run: F) -> Result<TransactionOutput>
     where
         F: FnMut(&mut Tx) -> Result<Output> + Send,
@@ -144,11 +145,11 @@ impl NodeService {
         self.inner.executor.write(run).await
     }
 
-    /// Runs a handler of an attested request. When this returns, its writes are durable, committed and signed, and the response is
-    /// encrypted.
+    /// Runs the handler for an attested request. On return, the handler's writes are durable, committed and signed, and
+    /// the response is encrypted.
     ///
     /// # Errors
-    /// The refusal of the handler, or the reason why its transaction cannot be committed.
+    /// Returns the handler's error, or the reason why its transaction could not be committed.
     pub async fn attend<F>(&self, run: F) -> Result<TransactionOutput>
     where
         F: FnMut(&mut Tx, &mut AttestedContext) -> AttestedResult + Send,
@@ -156,32 +157,33 @@ impl NodeService {
         self.inner.attested.run(run).await
     }
 
-    /// Has the program of the members judge verified statements about the host data of a node.
+    /// Runs the members' policy script on verified statements about a node's host data.
     ///
     /// # Errors
-    /// The reason of a refusal.
+    /// Returns the reason if the statements are rejected.
     pub(crate) async fn judge_host_data(&self, statements: serde_json::Value) -> Result<String> {
         self.inner.governance.judge_host_data(statements).await
     }
 
-    /// Has a snapshot written after the next signature, unless the configuration disables snapshots.
+    /// Requests a snapshot after the next signature transaction, unless the configuration disables snapshots.
     ///
     /// # Errors
-    /// The reason why the transaction of the request cannot be committed.
+    /// Fails if the request's transaction cannot be committed.
     pub(crate) async fn request_snapshot(&self) -> Result<TransactionOutput> {
         let (output, tx_id) = self.inner.executor.execute(Retries::HANDLER, SnapshotRequest).await?;
         Ok(TransactionOutput { output, tx_id })
     }
 
-    /// Returns a nonce for evidence to bind (D28).
+    /// Issues a nonce for a caller to bind into its evidence (D28).
     ///
     /// # Errors
-    /// 500 if the operating system has no randomness.
+    /// Returns 500 if the operating system cannot provide random bytes.
     pub fn nonce(&self) -> Result<[u8; 32]> {
         self.inner.attested.nonce()
     }
 
-    /// Verifies evidence that must bind a key and a nonce of this node, if there is one.
+    /// Verifies evidence and checks that it binds `key`. If `nonce` is given, the evidence must also bind it, and this
+    /// node must have issued it.
     pub(crate) async fn verify_evidence(
         &self,
         document: Document,
@@ -191,10 +193,10 @@ impl NodeService {
         self.inner.attested.verify(document, key, nonce).await
     }
 
-    /// Decides a signed request of a member.
+    /// Processes a governance request signed by a member.
     ///
     /// # Errors
-    /// The refusal, as the member gets it.
+    /// Returns the error to send to the member if the request is rejected.
     pub async fn govern(&self, request: signed::GovernanceRequest) -> Result<TransactionOutput> {
         let service = self.clone();
         to_the_end(async move {
@@ -208,8 +210,8 @@ impl NodeService {
         .await
     }
 
-    /// Reads the private tables and opens the recovered service, in the background. `ledger_secret` is the latest one
-    /// before the recovery.
+    /// Starts a background task that reads the private tables and opens the recovered service. `ledger_secret` is the
+    /// last ledger secret from before the recovery.
     fn finish_recovery(self, ledger_secret: AesKey) {
         tokio::spawn(async move {
             let read = || self.inner.governance.private_tables().run(ledger_secret.clone());
@@ -218,18 +220,19 @@ impl NodeService {
         });
     }
 
-    /// Returns the progress of reading the private tables, while a recovery does so.
+    /// Returns the progress of reading the private tables during a recovery, or `None` if they are not being read.
     pub(crate) fn private_tables_progress(&self) -> Option<ReadProgress> {
         self.inner.governance.private_tables().progress()
     }
 
-    /// Adds the time that this primary has run to what waits for that.
+    /// Credits the time for which this primary has been running to the waiting periods that depend on running time.
     pub(crate) async fn add_running_time(&self, ran: Duration) {
         self.inner.governance.add_running_time(ran).await;
     }
 
-    /// Resolves open proposals again if the electorate or the rules have changed since the last time, and after a start; then
-    /// deletes the personal data that is not needed any more. Slow resolutions continue after this returns.
+    /// Re-evaluates open proposals after startup, or if the voting members or the rules have changed since the last
+    /// run. Then deletes personal data that is no longer needed. Slow evaluations continue in the background after this
+    /// method returns.
     pub(crate) async fn resolve_open_again(&self) {
         let inner = self.inner.clone();
         let work = tokio::spawn(async move {
@@ -251,7 +254,7 @@ impl NodeService {
     /// Previews the effect of an open proposal for a member.
     ///
     /// # Errors
-    /// The refusal, as the member gets it.
+    /// Returns the error to send to the member if the preview is rejected.
     pub async fn preview(&self, member: &str, proposal: &str) -> Result<TransactionOutput> {
         let inner = self.inner.clone();
         let member = member.to_owned();
@@ -259,15 +262,15 @@ impl NodeService {
         to_the_end(async move { inner.governance.preview(&member, &proposal).await }).await
     }
 
-    /// Returns the endorsements of earlier service identities.
+    /// Returns the endorsements of previous service identities.
     pub(crate) fn endorsements(&self) -> &Endorsements {
         &self.inner.endorsements
     }
 
-    /// Counts a statement that an admitted publisher registers without a member.
+    /// Counts a statement against the rate limit for a publisher that registers without a member.
     ///
     /// # Errors
-    /// 503 `TooManyRequests` if it has to wait.
+    /// Returns 503 `TooManyRequests` if the publisher has exceeded the limit.
     pub(super) fn admit_publisher(&self, publisher: Digest) -> Result {
         if self.inner.publishers.admit(publisher) {
             return Ok(());
@@ -279,21 +282,20 @@ impl NodeService {
         Err(ApiError::new(503, "TooManyRequests", text).with_header("retry-after", "1"))
     }
 
-    /// Returns the status of a transaction.
     #[must_use]
     pub fn tx_status(&self, id: TxId) -> Status {
         self.inner.executor.replica().status(id)
     }
 
-    /// Runs a query that reads ledger files.
+    /// Runs a query that reads ledger files on a blocking thread.
     ///
     /// # Errors
-    /// 503 over the limit of concurrent queries.
+    /// Returns 503 if too many ledger queries are in progress.
     pub(crate) async fn read_files<T: Send + 'static>(&self, read: impl FnOnce() -> T + Send + 'static) -> Result<T> {
         self.inner.ledger_queries.run(self.counters(), read).await
     }
 
-    /// Returns the first transaction of each view, from view 1 on.
+    /// Returns the first transaction of each view, starting with view 1.
     #[must_use]
     pub fn view_history(&self) -> Vec<TxId> {
         self.inner.executor.replica().view_history()
@@ -306,7 +308,7 @@ impl NodeService {
     }
 }
 
-/// The request of an operator for a snapshot: a transaction that changes no table.
+/// An operator's request for a snapshot, committed as a transaction that modifies no table.
 struct SnapshotRequest;
 
 impl StateDecision for SnapshotRequest {
@@ -318,8 +320,10 @@ impl StateDecision for SnapshotRequest {
     }
 }
 
-/// Continues work whose client has disconnected. Running scripts cannot be cancelled: a client that disconnects would release its
-/// slot in the queue while its scripts still occupy a thread, and could send the next request immediately.
+/// Runs `work` to completion even if the client disconnects.
+///
+/// Running scripts cannot be cancelled. If a disconnect dropped the future, the client's queue slot would be freed
+/// while its scripts still occupied a thread, and the client could immediately send another request.
 async fn to_the_end(
     work: impl Future<Output = Result<TransactionOutput>> + Send + 'static,
 ) -> Result<TransactionOutput> {

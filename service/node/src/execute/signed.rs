@@ -1,17 +1,20 @@
-//! Signed requests of members: decided with the scripts of the constitution, and committed.
+//! Processes members' signed governance requests: evaluates them with the constitution's scripts and commits the
+//! result.
 //!
-//! [`Governance::run`] has the steps in their order. The envelope and its signature are verified once
-//! ([`VerifiedGovernanceRequest`]). Others are decided between the steps, and one of them may remove the signer. So each step that
-//! rests on a state of its own looks the signer up in it again; a record of a proposal is read again for the same reason:
+//! The envelope and its signature are verified only once ([`VerifiedGovernanceRequest`]). However, other requests are
+//! processed between the steps below, and may remove the signer. Every step that uses its own state therefore looks up
+//! the signer again, and re-reads the proposal record for the same reason.
 //!
-//! 1. [`decider::queue_of`] refuses replays and wrong dates, and picks the queue, in which the requests of a member wait
-//!    for each other.
-//! 2. The constitution validates a new proposal; a ballot is checked against the quota of its member. Nothing is written
+//! [`Governance::run`] performs the steps in this order:
+//!
+//! 1. [`decider::queue_of`] rejects replays and invalid dates, and selects the queue that serialises the member's
+//!    requests.
+//! 2. The constitution validates a new proposal, or a ballot is checked against its member's quota. Nothing is written
 //!    yet.
-//! 3. [`RequestDecision`] runs in a transaction, again if another one was committed in between: it records the request,
-//!    runs the ballots, has the constitution resolve the proposal and applies it.
-//! 4. Once that is committed, [`Governance::resolve_open_again`] resolves the other open proposals if the voters or the
-//!    rules have changed.
+//! 3. [`RequestDecision`] runs in a transaction, and is retried if another transaction commits in between. It records
+//!    the request, runs the ballots, has the constitution resolve the proposal and applies it.
+//! 4. After the commit, [`Governance::resolve_open_again`] re-evaluates the other open proposals if the voting members
+//!    or the rules have changed.
 
 mod decider;
 mod decisions;
@@ -49,20 +52,21 @@ use decisions::{RequestDecision, ResolveDecision, blocking};
 pub(crate) use private_tables::{PrivateTablesReader, ReadProgress};
 use reevaluate::PreviewCache;
 
-/// Attempts beside other transactions: scripts run long enough for every one of them to conflict on a busy service.
+/// Number of attempts before a request takes an exclusive slot. It is low because scripts run long enough for every
+/// optimistic attempt to conflict on a busy service.
 const OPTIMISTIC_ATTEMPTS: usize = 2;
 
-/// Attempts to resolve a proposal again.
+/// Maximum number of attempts to commit the re-evaluation of a proposal.
 const RESOLVE_ATTEMPTS: usize = 5;
 
-/// Decides requests and has the decisions committed.
+/// Evaluates signed governance requests and commits the results.
 pub(crate) struct Governance {
     executor: Executor,
     decider: Arc<Decider>,
     queues: Queues,
     previews: PreviewCache,
     private_tables: PrivateTablesReader,
-    /// Seqno of the last decision after which unused personal data was deleted.
+    /// Seqno of the last decision for which unused personal data has been deleted.
     people_up_to: AtomicU64,
 }
 
@@ -82,18 +86,18 @@ impl Governance {
         }
     }
 
-    /// Returns the keys of the service.
+    /// Returns the service's keys and certificates.
     pub(crate) fn identity(&self) -> &Arc<Identity> {
         &self.decider.issuer
     }
 
-    /// Returns the part that ends a recovery.
+    /// Returns the reader that completes a disaster recovery by loading the private tables.
     pub(crate) fn private_tables(&self) -> &PrivateTablesReader {
         &self.private_tables
     }
 
-    /// Decides a request and commits the decision. Returns the ledger secret that recovery shares gave, if the request
-    /// submitted the last one.
+    /// Evaluates a signed request and commits the result. If the request submitted the last required recovery share,
+    /// also returns the reconstructed ledger secret.
     pub(crate) async fn run(&self, request: GovernanceRequest) -> Result<(TransactionOutput, Option<AesKey>)> {
         let state = self.executor.state();
         let request = Arc::new(VerifiedGovernanceRequest::verify(request, state.clone())?);
@@ -128,7 +132,7 @@ impl Governance {
         Ok((TransactionOutput { output, tx_id }, ledger_secret))
     }
 
-    /// Previews for a member what an open proposal would do. Nothing is written.
+    /// Previews the effect of an open proposal for a member, without writing anything.
     pub(crate) async fn preview(&self, member: &str, proposal: &str) -> Result<TransactionOutput> {
         let _turn = self.enter((member.to_owned(), ReplayClass::New)).await?;
         let _one = self.previews.turn.lock().await;
@@ -145,8 +149,8 @@ impl Governance {
         Ok(TransactionOutput { output, tx_id })
     }
 
-    /// Deletes personal values whose invitation, identity or proposal has ended. A node does it after each decision, and at each
-    /// start, as it may have been stopped in between.
+    /// Deletes personal data whose invitation, identity or proposal no longer exists. Runs after every decision, and at
+    /// startup in case the node stopped between a decision and the deletion.
     pub(crate) async fn forget_people(&self) {
         let state = self.executor.state();
         let Some(change) = personal_data::last_change(&state) else {
@@ -171,10 +175,10 @@ impl Governance {
         }
     }
 
-    /// Has the program of the members judge verified statements about the host data of a node.
+    /// Runs the members' policy script on verified statements about a node's host data.
     ///
     /// # Errors
-    /// As [`governance::join::judge_statements`].
+    /// Returns any error from [`governance::join::judge_statements`].
     pub(crate) async fn judge_host_data(&self, statements: Value) -> Result<String> {
         let decider = self.decider.clone();
         let state = self.executor.state();
@@ -186,7 +190,7 @@ impl Governance {
         Ok(turn.inspect_err(|_| self.executor.counters().refused(RefusalReason::Governance))?)
     }
 
-    /// Asks the constitution whether a proposal may be made, before anything is written.
+    /// Runs the constitution's validation of a new proposal, before anything is written.
     async fn validate(&self, request: &Arc<VerifiedGovernanceRequest>) -> Result<Valid> {
         let decider = self.decider.clone();
         let request = request.clone();
@@ -194,7 +198,7 @@ impl Governance {
         blocking(move || decider.validate(&request, state)).await?
     }
 
-    /// Checks a ballot against the quota of its member, before its script runs.
+    /// Checks a ballot against its member's quota before the ballot script runs.
     async fn check_ballot_quota(&self, request: &Arc<VerifiedGovernanceRequest>) -> Result {
         let request = request.clone();
         let state = self.executor.state();
@@ -215,7 +219,7 @@ impl Governance {
     }
 }
 
-/// An operation of the governance API that members sign.
+/// A governance API operation that requires a member's signature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// `POST /gov/members/proposals:create`
@@ -241,7 +245,8 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Returns who may sign it, and the message type that the signature must name.
+    /// Returns the policy that determines which members may sign this operation, and the message type that the signed
+    /// envelope must declare.
     fn message(self) -> (Policy, MessageType) {
         match self {
             Self::Create => (Policy::ACTIVE, MessageType::Proposal),
@@ -258,24 +263,23 @@ impl Kind {
     }
 }
 
-/// A signed request.
+/// A signed governance request that has not been verified yet.
 #[derive(Debug, Clone)]
 pub struct GovernanceRequest {
-    /// The operation.
     pub kind: Kind,
-    /// Path parameters (`proposalId`, `memberId`) and the COSE_Sign1 message as body.
+    /// The path parameters (`proposalId`, `memberId`), and the COSE_Sign1 message as the body.
     pub input: Input,
     /// The `content-type` header.
     pub content_type: Option<String>,
-    /// The personal values that were sent beside a proposal.
+    /// The personal data that was sent along with a proposal.
     pub personal_data: PersonalData,
 }
 
 impl GovernanceRequest {
-    /// Returns the request to create a proposal whose personal values are sent beside it.
+    /// Builds a proposal creation request from a body that contains both the signed message and its personal data.
     ///
     /// # Errors
-    /// As [`PersonalData::read`].
+    /// Returns any error from [`PersonalData::read`].
     pub fn with_personal_data(mut input: Input) -> Result<Self> {
         let (message, personal_data) = PersonalData::read(&input)?;
         input.body = message.into();
@@ -288,22 +292,23 @@ impl GovernanceRequest {
     }
 }
 
-/// A request whose signature was verified, once for all states that it is decided on.
+/// A governance request whose signature has been verified. The signature is checked once, however many states the
+/// request is evaluated against.
 #[derive(Debug)]
 struct VerifiedGovernanceRequest {
     kind: Kind,
     input: Input,
     personal_data: PersonalData,
-    /// The proposal to create; null for one that is no JSON, which the constitution refuses.
+    /// The proposal to create. Null if the payload is not valid JSON, in which case the constitution rejects it.
     proposal: Value,
     envelope: VerifiedEnvelope,
 }
 
 impl VerifiedGovernanceRequest {
-    /// Verifies the signature and authenticates the signer.
+    /// Verifies the request's signature and authenticates the signer.
     ///
     /// # Errors
-    /// As [`VerifiedEnvelope::verify`].
+    /// Returns any error from [`VerifiedEnvelope::verify`].
     fn verify(request: GovernanceRequest, state: State) -> Result<Self> {
         let GovernanceRequest {
             kind,
@@ -328,28 +333,27 @@ impl VerifiedGovernanceRequest {
         })
     }
 
-    /// Returns the signed payload.
     fn payload(&self) -> &[u8] {
         &self.envelope.signed().payload
     }
 
-    /// Authenticates the signer on another state.
+    /// Authenticates the signer again, against the state of `tx`.
     ///
     /// # Errors
-    /// As [`VerifiedEnvelope::authenticate`].
+    /// Returns any error from [`VerifiedEnvelope::authenticate`].
     fn authenticate(&self, tx: &mut Tx) -> Result<&Signed> {
         self.envelope.authenticate(tx)
     }
 }
 
-/// Clock skew in seconds: a signed request may be dated that far ahead of this node's clock.
+/// Allowed clock skew: the number of seconds by which a signed request's date may be ahead of this node's clock.
 const MAX_SECONDS_AHEAD: i64 = 5 * 60;
 
-/// Refuses a signed request with a date in the future. The constitution uses the date as the current time, and later proposals of the
-/// member are compared with it. `now` is in seconds since 1970.
+/// Rejects a signed request that is dated in the future. This matters because the constitution treats the date as the
+/// current time, and the member's later proposals are compared with it. `now` is Unix time in seconds.
 fn check(signed: &Signed, now: i64) -> Result {
     let ahead = signed.created_at.saturating_sub(now);
-    // Numbers that are no dates at all get another error where it matters.
+    // A value too large to be a date is rejected elsewhere, with a different error, wherever the date is used.
     if ahead <= MAX_SECONDS_AHEAD || signed.created_at > MAX_CREATED_AT {
         return Ok(());
     }
@@ -380,39 +384,41 @@ fn length(seconds: i64) -> String {
     }
 }
 
-/// Governance requests that are decided or wait in the queue of their member. Each [`ReplayClass`] has a queue of its own.
+/// Limit on the governance requests that each member has running or queued. Each [`ReplayClass`] has a separate queue.
 pub(crate) const GOVERNANCE_REQUESTS: Limit = Limit::slots("governance requests", usize::MAX).per_caller(80);
 
-/// Requests that are decided at the same time, of all members: each may occupy a thread for a script budget.
+/// Maximum number of requests that are evaluated concurrently across all members. Each may occupy a thread for a whole
+/// script budget.
 const MAX_DECIDED: usize = 64;
 
-/// Queues that are kept. Over this number, empty ones are dropped.
+/// Number of queues at which empty queues are discarded.
 const MAX_QUEUES: usize = 4096;
 
-/// Whether a signed request can be a replay. The ledger shows old requests to all who read it, and anybody may send them again:
-/// they must not delay those that the member makes.
+/// Classifies a signed request by whether it could be a replay. Anyone who reads the ledger can resend old requests,
+/// and those replays must not delay the member's new requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum ReplayClass {
-    /// Only the member can have made it.
+    /// A new request, which only the member could have produced.
     New,
-    /// A replay, or too late to have an effect.
+    /// A replay, or a request that is too late to have any effect.
     Known,
-    /// Asks for a state digest: such a message names neither a time nor a service, so replays look like new ones.
+    /// A request for a state digest. The message specifies neither a time nor a service, so a replay is
+    /// indistinguishable from a new request.
     Question,
 }
 
-/// The queue that a request waits in.
+/// Identifies a request queue by member ID and replay class.
 type QueueId = (String, ReplayClass);
 
-/// Decides the requests of each queue one by one, as the member's scripts run: they neither conflict with each other nor occupy
-/// the threads of others.
+/// Per-member queues of governance requests. Each queue processes one request at a time, so that a member's scripts
+/// neither conflict with each other nor take threads from other members.
 struct Queues {
     limiter: Limiter,
     queues: Mutex<HashMap<QueueId, Arc<tokio::sync::Mutex<()>>>>,
     decided: Arc<Semaphore>,
 }
 
-/// The right to decide a request, until this is dropped.
+/// A guard that entitles its holder to evaluate one request.
 struct Turn {
     _queue: OwnedMutexGuard<()>,
     _decided: Option<OwnedSemaphorePermit>,
@@ -430,10 +436,10 @@ impl Default for Queues {
 }
 
 impl Queues {
-    /// Waits until it is the request's turn in its queue.
+    /// Waits until the request reaches the front of queue `id`.
     ///
     /// # Errors
-    /// [`Exceeded`] immediately if the queue is full.
+    /// Returns [`Exceeded`] immediately if the queue is full.
     async fn enter(&self, id: QueueId) -> Result<Turn, Exceeded> {
         let _permit = self.limiter.admit_caller(format!("{} {:?}", id.0, id.1))?;
         let _queue = self.queue(id).lock_owned().await;
@@ -501,7 +507,7 @@ mod tests {
         for created_at in [NOW + MAX_SECONDS_AHEAD, NOW, NOW - 365 * 86_400, 0] {
             assert_eq!(refusal(created_at), None, "{created_at}");
         }
-        // Another refusal names it.
+        // A value above `MAX_CREATED_AT` is rejected by a different check.
         assert_eq!(refusal(MAX_CREATED_AT + 1), None);
     }
 }

@@ -1,4 +1,5 @@
-//! Statements that the service registers as a transparency ledger, and those that it makes itself.
+//! Registers signed statements in the service's transparency ledger, both from other issuers and from the service
+//! itself.
 
 use ::attestation::did;
 use application::statements::{self, DECISION_TYPE, Decision, Registration};
@@ -15,27 +16,28 @@ use crate::{
 };
 
 impl NodeService {
-    /// Registers a statement of others, and returns the transaction that has it.
+    /// Registers a statement from another issuer, and returns the ID of the transaction that contains it.
     ///
     /// # Errors
-    /// As [`statements::register`]; 503 `TooManyRequests` for a publisher that sends too many.
+    /// Returns any error from [`statements::register`], or 503 `TooManyRequests` if the publisher has exceeded its rate
+    /// limit.
     pub(crate) async fn register_statement(&self, caller: &Caller, input: &Input) -> Result<TxId> {
         admission::check_public(&input.body)?;
         self.place(|tx| statements::register(tx, caller, input)).await
     }
 
-    /// Registers the statement of this service about an accepted proposal, unless there is one, and returns the transaction that
-    /// has it.
+    /// Registers the service's own statement about an accepted proposal, unless it is already registered. Returns the
+    /// ID of the transaction that contains the statement.
     ///
     /// # Errors
-    /// As [`statements::state_decision`].
+    /// Returns any error from [`statements::state_decision`].
     pub(crate) async fn state_decision(&self, caller: &Caller, proposal: &str) -> Result<TxId> {
         let sign = |state: &State, decision: &Decision| self.sign_statement(state, decision);
         self.place(|tx| statements::state_decision(tx, caller, proposal, sign))
             .await
     }
 
-    /// Returns the name with which the service issues receipts.
+    /// Returns the issuer name that the service puts in its receipts.
     pub(crate) fn receipt_issuer(&self) -> String {
         node_record::claims(&self.committed().state).issuer
     }
@@ -63,7 +65,8 @@ impl NodeService {
         Ok(known.unwrap_or(written.tx_id))
     }
 
-    /// Signs with the key of this node, which the service has certified. The key of the service itself signs roots only.
+    /// Signs a decision statement with this node's key, which the service has certified. The service key itself signs
+    /// only Merkle roots.
     fn sign_statement(&self, state: &State, decision: &Decision) -> Result<Vec<u8>> {
         let identity = self.identity();
         let service = of_service(state, identity).map_err(ApiError::internal)?;

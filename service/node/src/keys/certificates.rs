@@ -1,8 +1,8 @@
-//! The certificates of the service and of this node: those in the ledger, and those that are presented.
+//! The service and node certificates, as recorded in the ledger and as presented to clients.
 //!
-//! The ledger is authoritative. Members vote for new certificates, and the node issues one for itself when the current
-//! one has used up most of its validity; in both cases the committed certificate is presented from then on. Keys never
-//! change: a certificate for another key is rejected.
+//! The ledger is authoritative. Members can vote for new certificates, and the node issues itself a new certificate
+//! when most of the current validity period has passed. In both cases, the new certificate is presented once it is
+//! committed. Keys never change, so a certificate for a different key is rejected.
 
 use std::sync::Arc;
 
@@ -18,16 +18,16 @@ use ledger::tables;
 use crate::{config::Config, keys::keystore::Identity};
 
 pub(crate) const DAY: i64 = 86_400;
-/// Tolerance for client clocks that are behind when a certificate is new, in seconds. Clocks of members may be ahead by
-/// as much.
+/// Number of seconds by which a new certificate is backdated, so that clients with slow clocks accept it. Members'
+/// clocks may be ahead by the same amount.
 const MAX_SECONDS_BEHIND: i64 = 300;
 
-/// Returns the start of validity of a certificate issued now.
+/// Returns the start of the validity period for a certificate issued at `now`.
 pub(crate) fn valid_from(now: i64) -> i64 {
     now.saturating_sub(MAX_SECONDS_BEHIND)
 }
 
-/// The certificates of the service and the node at one time.
+/// A snapshot of the service and node certificates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateSet {
     /// The service certificate in `service.info`.
@@ -38,14 +38,13 @@ pub struct CertificateSet {
     pub self_signed: Certificate,
 }
 
-/// The current certificates, which are replaced while the node runs.
+/// Holds the current certificates, which can be replaced while the node is running.
 #[derive(Debug)]
 pub struct Certificates {
     current: ArcSwap<CertificateSet>,
 }
 
 impl Certificates {
-    /// Creates the holder with the certificates of the start.
     #[must_use]
     pub fn new(set: CertificateSet) -> Arc<Self> {
         Arc::new(Self {
@@ -53,7 +52,6 @@ impl Certificates {
         })
     }
 
-    /// Returns the current certificates.
     #[must_use]
     pub fn current(&self) -> Arc<CertificateSet> {
         self.current.load_full()
@@ -65,7 +63,6 @@ impl Certificates {
 }
 
 impl CertificateSet {
-    /// The certificates of an identity.
     pub(crate) fn of(identity: &Identity) -> Self {
         Self {
             service: identity.service_certificate.clone(),
@@ -74,7 +71,8 @@ impl CertificateSet {
         }
     }
 
-    /// Returns warnings for the operator about certificates that clients reject, now or soon. `now` is in seconds since 1970.
+    /// Returns operator warnings about certificates that clients reject now or will reject soon. `now` is Unix time in
+    /// seconds.
     pub(crate) fn warnings(&self, now: i64) -> Vec<String> {
         let service = "Members can renew it with set_service_certificate_validity";
         let node = "The node should have renewed it automatically. Check the errors above, or ask the members to \
@@ -93,12 +91,13 @@ impl CertificateSet {
     }
 }
 
-/// Returns whether somebody has to renew a certificate: it ends soon, or begins later, since the clock was ahead when it was issued.
+/// Returns whether a certificate needs renewal, because it expires soon or is not yet valid. The latter happens if the
+/// clock was ahead when the certificate was issued.
 pub(crate) fn needs_renewal(certificate: &Certificate, now: i64) -> bool {
     now < certificate.not_before() || now >= certificate.expiry_warning_from()
 }
 
-/// Describes why clients reject a certificate, and when.
+/// Returns two message fragments that describe why clients reject a certificate, and when.
 fn rejection(certificate: &Certificate, now: i64) -> (String, &'static str) {
     let begin = certificate.not_before();
     let end = certificate.not_after();
@@ -119,7 +118,7 @@ fn rejection(certificate: &Certificate, now: i64) -> (String, &'static str) {
     (period, "from then on")
 }
 
-/// The reason why a certificate in the ledger is rejected.
+/// The reason why a certificate recorded in the ledger cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CertificateError {
     #[error("invalid certificate in {table}: {why}")]
@@ -130,7 +129,7 @@ pub(crate) enum CertificateError {
     NotEndorsed { table: &'static str },
 }
 
-/// Reads the service certificate from the ledger, and checks that it is for the key of the service.
+/// Reads the service certificate from the ledger, and checks that it matches the service key.
 pub(crate) fn of_service(state: &State, identity: &Identity) -> Result<Certificate, CertificateError> {
     let table = tables::SERVICE_INFO;
     let unreadable = |why: &dyn ToString| CertificateError::Unreadable {
@@ -148,7 +147,7 @@ pub(crate) fn of_service(state: &State, identity: &Identity) -> Result<Certifica
     }
 }
 
-/// Reads the node certificate from the ledger, and checks that it is for the key of this node and endorsed by the
+/// Reads this node's certificate from the ledger, and checks that it matches the node key and is endorsed by the
 /// service.
 pub(crate) fn of_node(
     state: &State,
@@ -174,15 +173,18 @@ pub(crate) fn of_node(
     Ok(certificate)
 }
 
-/// Returns whether the node renews its certificate now: in the last third of its validity, or before the start of its
-/// validity. The latter happens if the clock was ahead when it was issued; clients reject it.
+/// Returns whether the node should renew its certificate now, because the certificate is in the last third of its
+/// validity period or is not yet valid. The latter happens if the clock was ahead at issuance, and clients reject such
+/// a certificate.
 pub(crate) fn is_due(certificate: &Certificate, now: i64) -> bool {
     let last_third = certificate.not_after() - certificate.not_after().saturating_sub(certificate.not_before()) / 3;
     now < certificate.not_before() || now >= last_third
 }
 
-/// Returns the node certificate in the ledger if the node can go on with it: it is no more than `issued`, a certificate that the
-/// node could replace it with, and not due for renewal. So a start with a wrong clock does not replace a good certificate.
+/// Returns the node certificate from the ledger if the node can keep using it instead of the newly `issued`
+/// certificate. The certificate must have the same key, subject and alternative names as `issued`, be within the
+/// maximum validity period and not be due for renewal. This prevents a start with a wrong clock from replacing a good
+/// certificate.
 pub(crate) fn still_good(state: &State, identity: &Identity, issued: &Certificate, now: i64) -> Option<Certificate> {
     let current = of_node(state, identity, &identity.service_certificate).ok()?;
     let days = (current.not_after() - current.not_before()) / DAY;
@@ -191,8 +193,8 @@ pub(crate) fn still_good(state: &State, identity: &Identity, issued: &Certificat
     is_good.then_some(current)
 }
 
-/// Returns the validity of a certificate that the node issues for itself: as configured, up to the maximum that the
-/// members allow.
+/// Returns the validity period for a certificate that the node issues to itself: the configured period, capped at the
+/// maximum that the members allow.
 pub(crate) fn validity(config: &Config, state: &State, now: i64) -> Result<Validity, GovernanceError> {
     let most = maximum_days(state)?;
     let wanted = config.node_certificate.initial_validity_days;
@@ -202,7 +204,7 @@ pub(crate) fn validity(config: &Config, state: &State, now: i64) -> Result<Valid
     })
 }
 
-/// Returns the longest validity of a node certificate that the members allow, in days.
+/// Returns the maximum validity period that the members allow for a node certificate, in days.
 pub(crate) fn maximum_days(state: &State) -> Result<u64, GovernanceError> {
     let settings = service::configuration(&mut Tx::new(state.clone()))?;
     Ok(settings
@@ -223,7 +225,7 @@ pub(crate) fn endorse(
     issue::node_certificate(key, subject, names, validity, &identity.service_key, service)
 }
 
-/// Issues a self-signed node certificate with the validity of the endorsed one.
+/// Issues a self-signed node certificate with the same validity period as `endorsed`.
 pub(crate) fn self_signed(
     identity: &Identity,
     config: &Config,

@@ -6,25 +6,26 @@ use supervisor::Mutex;
 
 use super::keystore::{Keystore, KeystoreError, Pair};
 
-/// The RSA key of this node, for the secrets that other nodes introduce by a rekey or a restart. It is kept with the other keys:
-/// a node that starts again reads what it has missed.
+/// This node's RSA key, to which other nodes encrypt the ledger secrets that they introduce through a rekey or restart.
+/// The key is stored in the keystore, so that a restarted node can decrypt the secrets that it missed.
 ///
-/// It is generated on first use, which takes long: a service of one node needs none.
+/// The key is generated on first use, because generation is slow and a single-node service never needs it.
 #[derive(Default)]
 pub struct EncryptionKey(Mutex<EncryptionKeyContent>);
 
 #[derive(Default)]
 struct EncryptionKeyContent {
     pair: Option<Arc<Pair>>,
-    /// Where the key is kept. A node that asks to join has no keystore yet.
+    /// The keystore that persists the key. `None` for a node that is still asking to join and has no keystore yet.
     keystore: Option<Arc<Keystore>>,
 }
 
 impl EncryptionKey {
-    /// Keeps the key in a keystore from now on. Without a key, takes the one that is kept there, if any.
+    /// Persists the key in `keystore` from now on. If no key has been generated yet, loads the key stored there, if
+    /// any.
     ///
     /// # Errors
-    /// The keystore cannot be read or written.
+    /// Fails if the keystore cannot be read or written.
     pub(crate) fn keep_in(&self, keystore: Arc<Keystore>) -> Result<(), KeystoreError> {
         let mut content = self.0.lock();
         match &content.pair {
@@ -35,10 +36,10 @@ impl EncryptionKey {
         Ok(())
     }
 
-    /// Returns the key pair. Blocks while it is generated.
+    /// Returns the key pair, blocking to generate it on first use.
     ///
     /// # Errors
-    /// The provider fails, or the keystore.
+    /// Fails if the key cannot be generated or stored.
     pub(crate) fn pair(&self) -> Result<Arc<Pair>, KeystoreError> {
         let mut content = self.0.lock();
         if let Some(pair) = &content.pair {
@@ -53,7 +54,7 @@ impl EncryptionKey {
         Ok(pair)
     }
 
-    /// Returns the key pair, if it was generated before.
+    /// Returns the key pair if it already exists, without generating one.
     pub(crate) fn known(&self) -> Option<Arc<Pair>> {
         self.0.lock().pair.clone()
     }

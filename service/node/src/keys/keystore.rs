@@ -1,4 +1,4 @@
-//! The keystore: the keys and ledger secrets that a node keeps between starts, sealed.
+//! The keystore, which holds a node's keys and ledger secrets in sealed form between restarts.
 
 mod sealed_key;
 
@@ -17,28 +17,28 @@ use serde::{Deserialize, Serialize};
 use sealed_key::SEALED_KEY;
 pub(crate) use sealed_key::WrappingKey;
 
-/// The only secret in the clear, and only on the `virtual` platform, which has no hardware to seal with.
+/// File that holds the sealing key. It is the only secret stored in plaintext, and exists only on the virtual platform,
+/// which has no hardware to seal with.
 const SEALING_KEY: &str = "sealing.key";
 const IDENTITY: &str = "identity.sealed";
 const SECRETS: &str = "ledger_secrets.sealed";
 const ENCRYPTION_KEY: &str = "encryption_key.sealed";
-/// Files and directories that are created only after the identity.
+/// The files and directories in a state directory that are created only after the identity file.
 const AFTER_IDENTITY: [&str; 5] = [SECRETS, ENCRYPTION_KEY, "covered", "index", "log"];
 
-/// Result of an operation on a keystore.
 type Result<T = (), E = KeystoreError> = std::result::Result<T, E>;
 
-/// An error of the keystore. No message contains key material.
+/// A keystore error. No error message contains key material.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeystoreError {
-    /// The file system failed.
+    /// A file system operation failed.
     #[error(transparent)]
     Disk(#[from] disk::DiskError),
     /// A key could not be generated, sealed or read.
     #[error(transparent)]
     Crypto(#[from] crypto::CryptoError),
-    /// A file was sealed with another key, or was modified.
+    /// A file was sealed with a different key or has been modified.
     #[error(
         "{file}: cannot decrypt the file with this node's sealing key. The file was modified or comes from a \
          different directory. Restore the complete state directory from the same backup as the ledger directory. If \
@@ -46,7 +46,6 @@ pub enum KeystoreError {
          shares"
     )]
     Sealed {
-        /// The file.
         file: PathBuf,
     },
     /// The sealing key is missing.
@@ -57,10 +56,10 @@ pub enum KeystoreError {
          recovery shares"
     )]
     NoKey {
-        /// The file.
+        /// The sealed file that cannot be opened.
         file: PathBuf,
     },
-    /// The sealing key of a node on SEV-SNP cannot be decrypted.
+    /// An SEV-SNP node's sealing key cannot be decrypted.
     #[error(
         "{file}: this guest cannot unseal its keys: {why}. Unsealing requires the same guest on the same processor. \
          Since the node last started, either the processor firmware was downgraded or one of the following changed: \
@@ -70,44 +69,39 @@ pub enum KeystoreError {
          and restart the node"
     )]
     OtherGuest {
-        /// The file.
         file: PathBuf,
-        /// The reason.
         why: String,
     },
-    /// The processor derives no key for this guest.
+    /// The CPU cannot derive a key for this guest.
     #[error(transparent)]
     Processor(#[from] evidence::EvidenceError),
-    /// The ledger secrets belong to another state of the ledger.
+    /// The stored ledger secrets do not match the ledger, because the two are from different points in time.
     #[error(
         "{file}: the file does not match the ledger: {why}. Restore the complete state and ledger directories from \
          the same backup. If you have no such backup, set `command.type` to Recover to recover the service with the \
          members' recovery shares"
     )]
     OtherDay {
-        /// The file.
         file: PathBuf,
-        /// The first mismatch.
+        /// A description of the first mismatch.
         why: String,
     },
-    /// A file is decrypted, but its content is invalid.
+    /// A file was decrypted successfully, but its content is invalid.
     #[error("{file}: {why}. The file was written by a different cgs version")]
     Content {
-        /// The file.
         file: PathBuf,
-        /// The reason.
         why: String,
     },
 }
 
-/// The keys and certificates of the service and the node.
+/// The service's and this node's keys and certificates.
 pub(crate) struct Identity {
     pub(crate) service_key: SigningKey,
     pub(crate) service_certificate: Certificate,
     pub(crate) node_key: SigningKey,
     pub(crate) node_certificate: Certificate,
     pub(crate) self_signed: Certificate,
-    /// Key of the MACs on the raft log and its metadata.
+    /// Key for the MACs that protect the Raft log and its metadata.
     pub(crate) mac_key: [u8; 32],
 }
 
@@ -129,7 +123,7 @@ struct StoredSecret {
     key: String,
 }
 
-/// The stored form of the ledger secrets.
+/// The on-disk format of the ledger secrets.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct StoredSecrets {
@@ -137,7 +131,7 @@ struct StoredSecrets {
     next: String,
 }
 
-/// The key pair for ledger secrets, PEM.
+/// The PEM-encoded RSA key pair to which other nodes encrypt ledger secrets.
 pub(crate) struct Pair {
     pub(crate) public: String,
     pub(crate) private: Zeroizing<String>,
@@ -147,7 +141,7 @@ impl Pair {
     /// Decrypts data that was encrypted to the public key.
     ///
     /// # Errors
-    /// [`crypto::CryptoError::Decryption`]
+    /// Returns [`crypto::CryptoError::Decryption`] if the data cannot be decrypted.
     pub(crate) fn decrypt(&self, data: &[u8]) -> crypto::Result<Zeroizing<Vec<u8>>> {
         crypto::wrap::rsa_oaep_decrypt(&self.private, data)
     }
@@ -160,31 +154,33 @@ struct StoredPair {
     private: String,
 }
 
-/// The ledger secrets of the keystore.
+/// The ledger secrets as loaded from the keystore.
 #[derive(Debug, Default)]
 pub(crate) struct StoredLedgerSecrets {
-    /// Secrets with their first seqno. The last may be unused, if the start that stored it was interrupted.
+    /// Each secret with the first seqno that it encrypts. The last secret may be unused if the startup that stored it
+    /// was interrupted.
     pub(crate) secrets: LedgerSecrets,
-    /// The secret prepared for the next rekey. Whether it is in use, and from which seqno, follows from the ledger.
+    /// The secret prepared for the next rekey. The ledger determines whether it is already in use, and from which
+    /// seqno.
     pub(crate) next: Option<AesKey>,
 }
 
-/// The sealed files of one state directory.
+/// Reads and writes the sealed files in one state directory.
 pub(crate) struct Keystore {
     disk: Arc<dyn Disk>,
     directory: PathBuf,
     key: AesKey,
-    /// Inputs of the derived key that encrypts the sealing key on the disk, on SEV-SNP.
+    /// On SEV-SNP, the inputs from which the CPU derives the key that encrypts the sealing key on disk.
     derived_from: Option<KeyInputs>,
 }
 
 impl Keystore {
-    /// Returns whether the directory holds the keys of a node.
+    /// Returns whether `directory` contains a node's keys.
     pub(crate) fn exists(disk: &dyn Disk, directory: &Path) -> Result<bool> {
         Ok(disk.exists(&directory.join(IDENTITY))?)
     }
 
-    /// Returns whether a file name in a state directory is one that nodes use.
+    /// Returns whether `name` is a file name that nodes use in a state directory.
     pub(crate) fn is_own(name: &str) -> bool {
         name.ends_with(".tmp")
             || [SEALING_KEY, SEALED_KEY, IDENTITY, "lock"].contains(&name)
@@ -197,8 +193,8 @@ impl Keystore {
         !name.ends_with(".tmp") && (AFTER_IDENTITY.contains(&name) || is_copy)
     }
 
-    /// Opens the keystore of a directory. On `virtual`, the sealing key is a file in it, which is created if it is
-    /// missing.
+    /// Opens the keystore in `directory`. On the virtual platform, the sealing key is a file in that directory, and is
+    /// created if it is missing.
     pub(crate) fn open(disk: Arc<dyn Disk>, directory: PathBuf) -> Result<Self> {
         let path = directory.join(SEALING_KEY);
         if !disk.exists(&path)? {
@@ -223,18 +219,19 @@ impl Keystore {
         })
     }
 
-    /// Replaces the sealing key of a directory on `virtual`. Files that were sealed with the earlier key, if any, are
-    /// unreadable from then on.
+    /// Creates a keystore with a new sealing key on the virtual platform. Any files sealed with the previous key become
+    /// unreadable.
     pub(crate) fn replace(disk: Arc<dyn Disk>, directory: PathBuf) -> Result<Self> {
         let key = AesKey::generate()?;
         disk::write_atomically(&*disk, &directory.join(SEALING_KEY), key.as_bytes())?;
         Self::begin(disk, directory, key, None)
     }
 
-    /// Creates the keystore of a protected node whose processor derives no keys for it. Its sealing key never leaves the memory of
-    /// this process, so the sealed files are useless to the owner of the disk, and to a later start.
+    /// Creates the keystore for a TEE node whose CPU cannot derive keys for it. The sealing key never leaves this
+    /// process's memory, so the sealed files are useless both to the owner of the disk and to the node itself after a
+    /// restart.
     pub(crate) fn in_memory(disk: Arc<dyn Disk>, directory: PathBuf) -> Result<Self> {
-        // The key of an earlier start would be taken for that of the new files.
+        // Remove the sealed key left by a previous start, which would be mistaken for the key to the new files.
         let earlier = directory.join(SEALED_KEY);
         if disk.exists(&earlier)? {
             disk.remove(&earlier)?;
@@ -242,8 +239,9 @@ impl Keystore {
         Self::begin(disk, directory, AesKey::generate()?, None)
     }
 
-    /// Begins a keystore with a new sealing key, in place of an earlier one. Its start writes identity and ledger secrets anew, and
-    /// takes every other file that it finds for one of this keystore.
+    /// Starts a keystore with a new sealing key, replacing any previous keystore. The old encryption key file is
+    /// removed, because startup rewrites only the identity and the ledger secrets, and assumes that every other file
+    /// belongs to this keystore.
     fn begin(disk: Arc<dyn Disk>, directory: PathBuf, key: AesKey, derived_from: Option<KeyInputs>) -> Result<Self> {
         let earlier = directory.join(ENCRYPTION_KEY);
         if disk.exists(&earlier)? {
@@ -257,7 +255,7 @@ impl Keystore {
         })
     }
 
-    /// Reads the identity.
+    /// Reads and unseals the service and node identity.
     pub(crate) fn identity(&self) -> Result<Identity> {
         let stored: StoredIdentity = self.read(IDENTITY)?;
         let mac_key = hex::decode(&stored.mac_key)
@@ -273,7 +271,7 @@ impl Keystore {
         })
     }
 
-    /// Stores an identity durably.
+    /// Seals `identity` and writes it durably.
     pub(crate) fn store_identity(&self, identity: &Identity) -> Result {
         self.write(
             IDENTITY,
@@ -288,7 +286,7 @@ impl Keystore {
         )
     }
 
-    /// Reads the ledger secrets; none in a new directory.
+    /// Reads the ledger secrets. Returns an empty set for a new directory.
     pub(crate) fn ledger_secrets(&self) -> Result<StoredLedgerSecrets> {
         if !self.disk.exists(&self.directory.join(SECRETS))? {
             return Ok(StoredLedgerSecrets::default());
@@ -305,7 +303,7 @@ impl Keystore {
         })
     }
 
-    /// Stores the ledger secrets and the one prepared for the next rekey, durably.
+    /// Durably stores the ledger secrets, together with the secret prepared for the next rekey.
     pub(crate) fn store_ledger_secrets(&self, secrets: &LedgerSecrets, next: &AesKey) -> Result {
         let stored = |secret: &ledger::secrets::Secret| StoredSecret {
             version: secret.version(),
@@ -321,7 +319,7 @@ impl Keystore {
         )
     }
 
-    /// Reads the key to which other nodes encrypt ledger secrets; `None` if there is none.
+    /// Reads the key pair to which other nodes encrypt ledger secrets, or returns `None` if none is stored.
     pub(crate) fn encryption_key(&self) -> Result<Option<Pair>> {
         if !self.disk.exists(&self.directory.join(ENCRYPTION_KEY))? {
             return Ok(None);
@@ -333,7 +331,7 @@ impl Keystore {
         }))
     }
 
-    /// Stores the key to which other nodes encrypt ledger secrets, durably.
+    /// Durably stores the key pair to which other nodes encrypt ledger secrets.
     pub(crate) fn store_encryption_key(&self, pair: &Pair) -> Result {
         self.write(
             ENCRYPTION_KEY,
@@ -353,8 +351,8 @@ impl Keystore {
         })?)?)
     }
 
-    /// Returns the error that names the file, if the ledger could not be read because its secrets are not the stored
-    /// ones.
+    /// Returns an error that identifies the ledger secrets file if `why` means that the ledger uses a secret that is
+    /// not stored. Otherwise returns `None`.
     pub(crate) fn mismatch(&self, why: &ReplicationError) -> Option<KeystoreError> {
         let ReplicationError::Ledger {
             file,
@@ -370,7 +368,7 @@ impl Keystore {
         })
     }
 
-    /// The error for a ledger without a secret.
+    /// Returns the error for a ledger secrets file that contains no secret.
     pub(crate) fn no_secret(&self) -> KeystoreError {
         self.content(SECRETS, "the file contains no ledger secret")
     }
@@ -382,7 +380,7 @@ impl Keystore {
             .key
             .open_blob(name.as_bytes(), &blob)
             .map_err(|_| KeystoreError::Sealed { file })?;
-        // A JSON error could quote a secret value.
+        // Discard the JSON error, because its message could quote a secret value.
         serde_json::from_slice(&plain).map_err(|_| self.content(name, "invalid JSON"))
     }
 
@@ -478,7 +476,7 @@ mod tests {
             std::fs::write(&path, changed).unwrap();
             assert!(matches!(keystore.identity(), Err(KeystoreError::Sealed { .. })));
         }
-        // A sealed file in the place of another one.
+        // Swapping one sealed file for another must also be detected.
         std::fs::write(&path, std::fs::read(directory.path().join(SECRETS)).unwrap()).unwrap();
         assert!(
             keystore

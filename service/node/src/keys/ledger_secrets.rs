@@ -1,4 +1,4 @@
-//! The ledger secrets of a running node.
+//! Manages a running node's ledger secrets.
 
 use std::sync::Arc;
 
@@ -18,48 +18,50 @@ use super::{
     keystore::{Keystore, KeystoreError},
 };
 
-/// Holds the ledger secrets, and one prepared for the next rekey.
+/// Holds the ledger secrets, plus one secret prepared for the next rekey.
 ///
-/// A new secret is used immediately after the rekey is committed. It must therefore be stored before the rekey is
-/// decided, when it is not known yet whether the transaction will be committed, or at which seqno. Exactly one secret
-/// is prepared at any time, and every decision on a rekey uses it, so abandoned attempts do not accumulate secrets.
-/// Once it is in use, it is replaced before the next decision.
+/// A new secret is used as soon as its rekey commits. It must therefore be stored before the rekey is decided, when it
+/// is not yet known whether or at which seqno the transaction will commit. Exactly one secret is prepared at any time
+/// and every rekey attempt uses it, so abandoned attempts do not accumulate secrets. Once the prepared secret is in
+/// use, it is replaced before the next decision.
 ///
-/// Whether the prepared secret is in use is not stored: at the next start, the ledger tells
-/// ([`ledger::secrets::LedgerSecrets::apply_record`]). A process never encrypts with a secret that an earlier process has
+/// The keystore does not record whether the prepared secret is in use. The next startup determines that from the ledger
+/// ([`ledger::secrets::LedgerSecrets::apply_record`]). A process never encrypts with a secret that a previous process
 /// stored.
 pub(crate) struct LedgerSecretStore {
     replica: Replica,
     stored: Arc<StoredSecrets>,
 }
 
-/// The secrets for a decision.
+/// The ledger secrets that a governance decision may need.
 pub(crate) struct DecisionSecrets {
-    /// The secret in use after the state that is decided on.
+    /// The secret in use for the transaction that follows the decision's base state.
     pub(crate) current: Secret,
-    /// The secret that a rekey introduces.
+    /// The secret that takes over if the decision triggers a rekey.
     pub(crate) next: AesKey,
 }
 
-/// The ledger secrets in the keystore.
+/// The ledger secrets that are persisted in the keystore.
 pub(crate) struct StoredSecrets {
     pub(super) keystore: Arc<Keystore>,
     content: Mutex<Content>,
 }
 
-/// The content of the file.
+/// An in-memory copy of the ledger secrets file.
 struct Content {
     known: LedgerSecrets,
     prepared: AesKey,
-    /// Whether this process has drawn the prepared secret. Another one may be in the raft log already.
+    /// Whether this process generated the prepared secret. A secret prepared by a previous process may already appear
+    /// in the Raft log.
     is_fresh: bool,
 }
 
 impl StoredSecrets {
-    /// Stores the ledger secrets of a start with one prepared for the next rekey, and the key to which other nodes encrypt.
+    /// Writes the initial keystore contents at startup: the known ledger secrets, a new secret prepared for the next
+    /// rekey, and the node's encryption key.
     ///
     /// # Errors
-    /// The keystore cannot be written.
+    /// Fails if the keystore cannot be written.
     pub(crate) fn store(
         keystore: Keystore,
         encryption_key: &EncryptionKey,
@@ -72,12 +74,13 @@ impl StoredSecrets {
         Ok(Self::new(keystore, known.clone(), prepared))
     }
 
-    /// `known` and `prepared` must be in the keystore already.
+    /// Wraps secrets that this process has already written to the keystore. The keystore must contain both `known` and
+    /// `prepared`.
     pub(crate) fn new(keystore: Arc<Keystore>, known: LedgerSecrets, prepared: AesKey) -> Arc<Self> {
         Self::with(keystore, known, prepared, true)
     }
 
-    /// Continues with the secrets of an earlier process. `prepared` is replaced before the next decision.
+    /// Wraps secrets that a previous process stored. `prepared` is replaced before the next decision.
     pub(crate) fn of_earlier_process(keystore: Arc<Keystore>, known: LedgerSecrets, prepared: AesKey) -> Arc<Self> {
         Self::with(keystore, known, prepared, false)
     }
@@ -93,11 +96,13 @@ impl StoredSecrets {
         })
     }
 
-    /// Returns the secret for the next rekey. `known` are those in use, including those of transactions that are still being
-    /// written: if these are never committed, nothing is encrypted with them.
+    /// Returns the secret for the next rekey, generating and storing a new secret if necessary.
+    ///
+    /// `known` lists the secrets in use, including secrets from transactions that are still being written. If such a
+    /// transaction never commits, nothing is encrypted with its secret.
     ///
     /// # Errors
-    /// It cannot be stored.
+    /// Fails if a new secret cannot be stored.
     pub(crate) fn next(&self, known: &LedgerSecrets) -> Result<AesKey, KeystoreError> {
         let mut content = self.content.lock();
         if !content.is_fresh || known.contains(&content.prepared) {
@@ -114,15 +119,15 @@ impl StoredSecrets {
 }
 
 impl LedgerSecretStore {
-    /// Creates the store of a started node.
     pub(crate) fn new(replica: Replica, stored: Arc<StoredSecrets>) -> Self {
         Self { replica, stored }
     }
 
-    /// Returns the secrets for a decision on the state at `base`. Writes a file after each rekey.
+    /// Returns the secrets for a decision on the state at `base`. The first call after each rekey writes to the
+    /// keystore.
     ///
     /// # Errors
-    /// The next secret cannot be stored, or there is no current one.
+    /// Fails if the next secret cannot be stored, or if there is no current secret.
     pub(crate) fn for_decision(&self, base: TxId) -> Result<DecisionSecrets, KeystoreError> {
         let known = self.replica.secrets();
         let next = self.stored.next(&known)?;
@@ -135,10 +140,11 @@ impl LedgerSecretStore {
         })
     }
 
-    /// Stores the ledger secrets that a recovery has found, with the one that it introduced.
+    /// Stores the ledger secrets that a disaster recovery has restored, together with the new secret that it
+    /// introduced.
     ///
     /// # Errors
-    /// They cannot be stored.
+    /// Fails if the keystore cannot be written.
     pub(crate) fn store_recovered(&self, all: &LedgerSecrets) -> Result<(), KeystoreError> {
         let mut content = self.stored.content.lock();
         self.stored.keystore.store_ledger_secrets(all, &content.prepared)?;
@@ -147,7 +153,8 @@ impl LedgerSecretStore {
     }
 }
 
-/// Decrypts the secrets that other nodes introduce by a rekey or a restart, and stores them: a node restarts from its disk.
+/// Decrypts the ledger secrets that other nodes introduce through a rekey or restart, and stores them so that this node
+/// can restart from its own disk.
 pub(crate) struct ReceivedSecrets {
     node_id: String,
     encryption_key: Arc<EncryptionKey>,
@@ -180,13 +187,13 @@ impl SecretOpener for ReceivedSecrets {
         let mut content = self.stored.content.lock();
         let secret = match encrypted.map(|encrypted| self.decrypt(&encrypted)) {
             Some(Ok(secret)) => secret,
-            // The key in the ledger is that of a process which did not keep it.
+            // The secret was encrypted to a key of a previous process, which did not store that key.
             other => match resume::carried_secret(writes, &content.known)? {
                 Some(secret) => secret,
                 None => return other.transpose(),
             },
         };
-        // This node may have introduced the previous secret itself, before another one became the leader.
+        // This node may have introduced the previous secret itself, before another node became the leader.
         let previous = HistoricalSecret::in_writes(writes)?.and_then(|record| record.previous_ledger_secret);
         let mut known = content.known.up_to(version.saturating_sub(1));
         if let Some(previous) = previous {

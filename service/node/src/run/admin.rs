@@ -1,6 +1,7 @@
-//! The operator's listener for metrics and probes: plain HTTP, read-only and without secrets, by default on the loopback address.
+//! The admin listener, which serves metrics and health probes to the operator. It uses plain HTTP, is read-only,
+//! exposes no secrets and by default binds to the loopback address.
 //!
-//! It answers from the start of the process on, since a node may wait for days until the members trust it.
+//! The listener responds from the moment the process starts, because a node may wait days for the members to trust it.
 
 use std::{
     convert::Infallible,
@@ -30,24 +31,24 @@ use crate::{
     server::http::stopped,
 };
 
-/// Open connections; more are dropped.
+/// Limit on open admin connections. Excess connections are dropped.
 pub(crate) const ADMIN_CONNECTIONS: Limit = Limit::slots("admin connections", 8);
-/// Lifetime of a connection: one request and its response.
+/// Maximum lifetime of an admin connection, which carries a single request and response.
 const LIFETIME: Duration = Duration::from_secs(10);
-/// Longest head of a request, in bytes: the minimum of hyper.
+/// Maximum size of a request head, in bytes. This is the smallest limit that hyper allows.
 const MAX_HEAD: usize = 8192;
-/// Pause after a connection could not be accepted.
+/// Delay after a failure to accept a connection.
 const RECOVERY: Duration = Duration::from_millis(100);
 
-/// Facts about the node that the listener serves.
+/// The node status and metrics that the admin listener serves.
 pub(crate) struct Overview {
     metrics: Metrics,
-    /// The service, once this node serves requests.
+    /// The running service, or `None` until this node serves requests.
     service: Option<NodeService>,
 }
 
 impl Overview {
-    /// Creates the overview of a node that starts, which is replaced later.
+    /// Creates the initial overview for a node that is starting up. It is swapped out once the node serves requests.
     pub(crate) fn of_start() -> Arc<ArcSwap<Self>> {
         Arc::new(ArcSwap::from_pointee(Self {
             metrics: Metrics::of_start(),
@@ -55,7 +56,7 @@ impl Overview {
         }))
     }
 
-    /// Creates the overview of a node that serves requests.
+    /// Creates the overview for a node that is serving requests.
     pub(crate) fn of_service(service: NodeService, metrics: Metrics) -> Arc<Self> {
         Arc::new(Self {
             metrics,
@@ -63,7 +64,7 @@ impl Overview {
         })
     }
 
-    /// Returns why this node should get no requests; `None` if it should.
+    /// Returns the reason why this node is not ready for requests, or `None` if it is ready.
     fn unready(&self) -> Option<String> {
         let Some(service) = &self.service else {
             return Some(format!("is not serving requests yet: {}", readiness::status()));
@@ -75,7 +76,7 @@ impl Overview {
     }
 }
 
-/// Serves requests until `stop` holds `true`.
+/// Serves admin requests until `stop` becomes `true`.
 pub(crate) async fn serve(listener: &TcpListener, overview: &ArcSwap<Overview>, mut stop: watch::Receiver<bool>) {
     let limiter = Limiter::new(ADMIN_CONNECTIONS);
     let mut connections = JoinSet::new();
@@ -99,7 +100,7 @@ pub(crate) async fn serve(listener: &TcpListener, overview: &ArcSwap<Overview>, 
         }
         while connections.try_join_next().is_some() {}
     }
-    // Requests for metrics need not finish when the node stops.
+    // Abort in-flight admin requests, which need not finish when the node stops.
     connections.shutdown().await;
 }
 
@@ -110,13 +111,13 @@ async fn converse(stream: TcpStream, overview: Arc<Overview>) {
         .header_read_timeout(None)
         .max_buf_size(MAX_HEAD)
         .serve_connection(TokioIo::new(stream), service);
-    // A client that went away does not matter.
+    // Connection errors, such as a client disconnecting, are ignored.
     let _ = connection.await;
 }
 
 async fn answer(request: Request<Incoming>, overview: Arc<Overview>) -> Result<Response<Full<Bytes>>, Infallible> {
     let known = ["/metrics", "/livez", "/readyz"].contains(&request.uri().path());
-    // The server leaves out the body of an answer to `HEAD`, which uptime monitors send.
+    // Uptime monitors send `HEAD`, so treat it as `GET`. The server omits the response body.
     let method = match *request.method() {
         Method::HEAD => &Method::GET,
         _ => request.method(),

@@ -38,28 +38,28 @@ use crate::{
     },
 };
 
-/// Time budget for all scripts of one request (D41).
+/// Total time budget for all of a request's scripts (D41).
 const SCRIPT_BUDGET: Duration = Duration::from_secs(1);
 
-/// A service that is ready for requests, and the keys of its interfaces.
+/// A service that is ready to handle requests, together with the keys for its interfaces.
 pub(crate) struct Ready {
     pub(crate) service: NodeService,
     pub(crate) identity: Arc<Identity>,
     /// The node's subject alternative names.
     pub(crate) names: Vec<String>,
-    /// The node certificate in ledger signatures.
+    /// The node certificate that is embedded in ledger signatures.
     pub(crate) signing_certificate: SigningCertificate,
-    /// Held while the node runs: one process at a time uses a state directory.
+    /// Held while the node runs, so that only one process uses the state directory at a time.
     _lock: disk::Lock,
 }
 
-/// Starts the node as configured.
+/// Starts the node and the script engine according to the configuration.
 pub(crate) async fn prepare(config: Arc<Config>, program: PathBuf, links: Links) -> Result<Ready> {
     let scripts = tokio::task::spawn_blocking(move || Pool::new(PoolOptions::new(program, ["script-host".into()])));
     let digest = tokio::task::spawn_blocking(build_digest);
     let now = now();
     if matches!(config.command.kind, CommandKind::Join(_)) {
-        // Other starts check them after their working directory.
+        // For the other start types, the directories are checked later, after the working directory.
         directories::check(&RealDisk, &config)?;
     }
     let engine = Arc::new(
@@ -81,7 +81,7 @@ pub(crate) fn check(config: &Arc<Config>, program: PathBuf) -> Result<StartEffec
     startup::check::check(&(Arc::new(RealDisk) as Arc<dyn Disk>), config, &check, now())
 }
 
-/// Connects a started node with the script engine.
+/// Connects a started node to the script engine, producing a service that is ready for requests.
 fn connect(started: Started, engine: Arc<dyn Engine>, config: &Config, now: i64) -> Result<Ready> {
     let Started {
         replica,
@@ -123,12 +123,12 @@ fn connect(started: Started, engine: Arc<dyn Engine>, config: &Config, now: i64)
     })
 }
 
-/// Returns the SHA-256 of the running binary; empty if it cannot be read.
+/// Returns the hex-encoded SHA-256 hash of the running binary, or an empty string if the binary cannot be read.
 fn build_digest() -> String {
     let digest = if ACCEPTS_SIMULATED_PROCESSOR {
         std::env::current_exe().and_then(|program| kept_digest(&program))
     } else {
-        // The path may lead to a newer release by now.
+        // Use `/proc/self/exe`, because the binary's path may point to a newer version by now.
         digest_of(Path::new("/proc/self/exe"))
     };
     digest.unwrap_or_default()
@@ -138,25 +138,25 @@ fn digest_of(program: &Path) -> io::Result<String> {
     File::open(program).and_then(crypto::sha256_of).map(hex::encode)
 }
 
-/// Keeps the digest in a file beside the program, which is named by the time of its build. Only for test builds: they have 100 MB,
-/// and tests start hundreds of nodes.
+/// Returns the binary's digest, caching it in a sibling file that is named after the build time. Used only in test
+/// builds, because they are about 100 MB and the tests start hundreds of nodes.
 fn kept_digest(program: &Path) -> io::Result<String> {
     let built = program.metadata()?.modified()?.duration_since(UNIX_EPOCH);
     let built = built.unwrap_or_default().as_nanos();
     let kept = program.with_extension(format!("{built}.sha256"));
-    // Another node may be writing it.
+    // Ignore a partial file, which another node may still be writing.
     let whole = fs::read_to_string(&kept).ok().filter(|digest| digest.len() == 64);
     if let Some(digest) = whole {
         return Ok(digest);
     }
     let digest = digest_of(program)?;
-    // Without the file, the next start takes longer.
+    // Failing to write the cache only makes the next startup slower.
     let _ = fs::write(&kept, &digest);
     Ok(digest)
 }
 
-/// Returns the service's endorsement of its own identity, which is recorded when it opens (CCF: the first link of the
-/// chain of identities).
+/// Returns the service's endorsement of its own identity, which is recorded when the service opens. In CCF, this is the
+/// first link in the chain of service identities.
 fn endorsement(replica: &Replica, identity: &Identity, now: i64) -> Result<Vec<u8>> {
     let created = governance::service::record(&mut Tx::new(replica.state()))?;
     let begin = created.current_service_create_txid.unwrap_or_default();

@@ -1,4 +1,5 @@
-//! Renews the certificates of the service and its nodes before they expire, and presents those that the ledger names.
+//! Renews the service and node certificates before they expire, and presents the certificates that are recorded in the
+//! ledger.
 
 use std::{sync::Arc, time::Duration};
 
@@ -33,64 +34,65 @@ use crate::{
     startup::files,
 };
 
-/// How often to look for certificates that are due. Short, since a clock that was wrong at the start is put right soon after, and
-/// clients reject certificates of the future.
+/// Interval between checks for certificates that are due for renewal. It is short because a clock that was wrong at
+/// startup is usually corrected soon after, and clients reject certificates that are not yet valid.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Pause between two looks at the ledger for new certificates.
+/// Minimum delay between checks of the ledger for new certificates.
 const APPLY_PAUSE: Duration = Duration::from_millis(50);
 
-/// How often to check all certificates, and to repeat what has failed.
+/// Interval between full certificate checks, which also retry previous failures.
 const CHECK_INTERVAL: Duration = Duration::from_secs(600);
 
-/// Minimum pause between two attempts to renew a certificate.
+/// Minimum delay between attempts to renew a certificate.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
 
-/// Presents the certificates that the ledger names. The primary renews those of all nodes.
+/// Background task that presents the certificates recorded in the ledger. On the primary, it also renews every node's
+/// certificate.
 #[derive(Clone)]
 pub(crate) struct CertificateRenewer {
     pub(crate) executor: Executor,
     pub(crate) node: NodeInfo,
-    /// The keys, and the certificates at the start.
+    /// The node's keys, and its certificates as they were at startup.
     pub(crate) identity: Arc<Identity>,
     pub(crate) config: Arc<Config>,
     /// The node's subject alternative names.
     pub(crate) names: Vec<String>,
-    /// The certificate in ledger signatures.
+    /// The node certificate that is embedded in ledger signatures.
     pub(crate) signing_certificate: SigningCertificate,
-    /// Presented by interfaces with `endorsement.authority` Service.
+    /// Provides the certificate for interfaces whose `endorsement.authority` is `Service`.
     pub(crate) endorsed: Arc<tls::CertificateResolver>,
-    /// Presented by interfaces with `endorsement.authority` Node.
+    /// Provides the certificate for interfaces whose `endorsement.authority` is `Node`.
     pub(crate) own: Arc<tls::CertificateResolver>,
     pub(crate) clocks: Clocks,
     pub(crate) progress: Progress,
 }
 
-/// The progress of the renewal.
+/// The state that the certificate renewer carries between checks.
 #[derive(Clone, Default)]
 pub(crate) struct Progress {
-    /// The last applied writes to the tables of certificates.
+    /// For each certificate table, the last write that has been applied.
     applied: [TxId; 3],
-    /// The certificate of the service for pods, which follows that of the node.
+    /// The service certificate issued for pods, which follows the node certificate in the TLS chain.
     for_pods: Option<ForPods>,
-    /// The content of the certificate files; `None` for the certificates at the start.
+    /// The certificates last written to the output files, or `None` if the files still hold the startup certificates.
     written: Option<CertificateSet>,
-    /// The time of the last warning, in seconds since 1970.
+    /// Unix time in seconds of the last expiry warning.
     warned: Option<i64>,
-    /// The last check, and whether a certificate was still due after it.
+    /// The time of the last check, and whether a certificate was still due afterwards.
     checked: Option<(Instant, bool)>,
 }
 
-/// A certificate of the service that the authority of pods has issued.
+/// A certificate for the service, issued by the certificate authority that pods trust.
 #[derive(Clone)]
 struct ForPods {
     certificate: Certificate,
-    /// The certificates of the authority, the service and the node when it was issued.
+    /// The pod authority, service and node certificates at the time of issuance.
     issued_for: [Certificate; 3],
 }
 
 impl CertificateRenewer {
-    /// Runs until `stop` holds `true`. `now` returns the seconds since 1970.
+    /// Runs until `stop` becomes `true`. `now` must return Unix time in seconds.
     pub(crate) async fn run(mut self, mut stop: watch::Receiver<bool>, now: fn() -> i64) {
         let mut publications = self.executor.replica().watch_committed();
         let mut clock = interval(LOOK_INTERVAL);
@@ -102,7 +104,7 @@ impl CertificateRenewer {
                 changed = publications.changed() => match changed {
                     Ok(()) => {
                         self.apply_ledger();
-                        // Under load there is a commit every millisecond.
+                        // Throttle the loop, because under load there is a commit every millisecond.
                         sleep(APPLY_PAUSE).await;
                     }
                     Err(_) => break,
@@ -111,8 +113,8 @@ impl CertificateRenewer {
         }
     }
 
-    /// Checks all certificates if one is due, or has not been checked for long. A clock that has just jumped would make all of them
-    /// due, so it is compared with the others first.
+    /// Runs a full check if a certificate is due or `CHECK_INTERVAL` has passed. The clock is first compared with the
+    /// other nodes, because a clock jump would make every certificate appear due.
     async fn look(&mut self, now: impl Fn() -> i64) {
         let is_time = match self.progress.checked {
             None => true,
@@ -125,9 +127,10 @@ impl CertificateRenewer {
         }
     }
 
-    /// Applies the ledger, renews the node certificate if it is due, and warns about certificates that expire.
+    /// Applies certificate changes from the ledger, renews the node certificate if it is due, and warns about
+    /// certificates that are about to expire.
     pub(crate) async fn check(&mut self, now: i64) {
-        // Retries failures of the previous check.
+        // Forget what was applied, so that any failure from the previous check is retried.
         self.progress.applied = Default::default();
         self.apply_ledger();
         if let Err(why) = self.renew(now).await {
@@ -138,7 +141,7 @@ impl CertificateRenewer {
         self.warn(now);
     }
 
-    /// Presents the certificates in the ledger, if they have changed.
+    /// Starts presenting the certificates recorded in the ledger, if they have changed.
     pub(crate) fn apply_ledger(&mut self) {
         let state = self.executor.state();
         let changed = [
@@ -168,8 +171,9 @@ impl CertificateRenewer {
         }
     }
 
-    /// Has the authority of pods certify the service, if there is one. Returns whether another certificate follows that of the node
-    /// now. Without it pods are refused, and nobody else.
+    /// Issues a certificate for the service from the pod certificate authority, if there is one. Returns whether the
+    /// certificate that follows the node certificate in the TLS chain has changed. Only pods need this certificate in
+    /// order to connect.
     fn certify_for_pods(&mut self, state: &State, service: &Certificate, endorsed: &Certificate) -> bool {
         let authority = match PodAuthority::read(&mut Tx::new(state.clone())) {
             Ok(Some(authority)) => authority,
@@ -203,7 +207,8 @@ impl CertificateRenewer {
         }
     }
 
-    /// `is_chain_new` says whether another certificate follows that of the node.
+    /// Starts presenting the given certificates. `is_chain_new` indicates that the certificate following the node
+    /// certificate in the TLS chain has changed.
     fn present(&mut self, service: Certificate, endorsed: Certificate, is_chain_new: bool) -> Result<(), NodeError> {
         let before = self.certificates().current();
         if service != before.service {
@@ -234,7 +239,7 @@ impl CertificateRenewer {
         self.write_files(shown)
     }
 
-    /// Updates the certificate files, after the change has taken effect for clients.
+    /// Updates the certificate files. Called after the change has taken effect for clients.
     fn write_files(&mut self, shown: CertificateSet) -> Result<(), NodeError> {
         let written = self
             .progress
@@ -252,7 +257,7 @@ impl CertificateRenewer {
         Ok(())
     }
 
-    /// Commits new certificates for the nodes whose current ones are due for renewal. The primary does it for all of them.
+    /// Commits new certificates for all nodes whose certificates are due for renewal. Only the primary does this.
     async fn renew(&self, now: i64) -> Result {
         if !self.has_due(now) {
             return Ok(());
@@ -260,7 +265,7 @@ impl CertificateRenewer {
         self.executor.write(|tx| self.renewal(tx, now)).await.map(|_| ())
     }
 
-    /// Returns whether this node is the primary, and the certificate of a node is due for renewal.
+    /// Returns whether this node is the primary and any node's certificate is due for renewal.
     fn has_due(&self, now: i64) -> bool {
         primary::leads(self.executor.replica())
             && (is_due(&self.certificates().current().endorsed, now)
@@ -270,7 +275,7 @@ impl CertificateRenewer {
     fn renewal(&self, tx: &mut Tx, now: i64) -> Result<Output> {
         let state = tx.base().clone();
         let service = of_service(&state, &self.identity).map_err(ApiError::internal)?;
-        // Adds the inputs of this decision to the read set, so that the transaction conflicts with changes of them.
+        // Add this decision's inputs to the read set, so that the transaction conflicts with any change to them.
         for table in [tables::SERVICE_INFO, tables::SERVICE_CONFIG] {
             tx.get(table, &kv::UNIT_KEY);
         }
@@ -282,7 +287,7 @@ impl CertificateRenewer {
                 }
             }
         }
-        // The members may have renewed it concurrently.
+        // The members may have renewed this node's certificate concurrently.
         if !of_node(&state, &self.identity, &service).is_ok_and(|current| !is_due(&current, now)) {
             let validity = validity(&self.config, &state, now).map_err(ApiError::internal)?;
             let renewed = endorse(&self.identity, &service, &self.config, &self.names, validity);
@@ -292,7 +297,7 @@ impl CertificateRenewer {
     }
 
     fn warn(&mut self, now: i64) {
-        // A time in the future is that of a clock which was put right since.
+        // A last warning time in the future means that the clock has since been corrected, so it is ignored.
         if self
             .progress
             .warned
@@ -311,7 +316,7 @@ impl CertificateRenewer {
     }
 }
 
-/// Writes the certificate of a node, unless it is not trusted any more.
+/// Writes a node's certificate, unless the node is no longer trusted.
 fn put_certificate(tx: &mut Tx, node: &str, certificate: &Certificate) -> Result {
     tx.get(tables::NODES_ENDORSED_CERTIFICATES, node.as_bytes());
     if nodes::is_trusted(tx, node)? {
@@ -324,18 +329,18 @@ fn put_certificate(tx: &mut Tx, node: &str, certificate: &Certificate) -> Result
     Ok(())
 }
 
-// Certificates of other nodes.
+// Renewal of other nodes' certificates.
 
-/// A certificate of another node that the primary renews.
+/// Another node's certificate that is due for renewal by the primary.
 struct Due {
     node: String,
-    /// The signing request of the node, PEM.
+    /// The node's certificate signing request, in PEM format.
     request: String,
-    /// As long as before, up to the maximum that the members allow.
+    /// The new validity period: the same length as before, capped at the maximum that the members allow.
     validity: Validity,
 }
 
-/// Returns the certificates that are due for renewal of the trusted nodes other than `own`.
+/// Returns the certificates that are due for renewal among the trusted nodes other than `own`.
 fn due(state: &State, own: &str, now: i64) -> Vec<Due> {
     let maximum = maximum_days(state).unwrap_or(service::DEFAULT_MAXIMUM_VALIDITY_DAYS);
     let of = |(node, record): (String, Value)| {

@@ -1,12 +1,16 @@
-//! Refreshes the keys of token issuers from their JSON Web Key Sets (OpenID Connect Discovery 1.0).
+//! Refreshes token issuer keys from each issuer's JSON Web Key Set (OpenID Connect Discovery 1.0).
 //!
-//! Only issuers that the members voted with `auto_refresh` are asked, over TLS that trusts the voted certificate bundle
-//! and nothing else: immediately when the issuer's record or bundle changes, every `jwt.key_refresh_interval`, and when a
-//! token names a key that is not known ([`crate::execute::jwks_refresh_requests`]). The published keys replace the issuer's keys, in a
-//! transaction that reads the voted records again (D32). A failure keeps the old keys, is counted and logged, and is
-//! retried soon.
+//! Only issuers that the members approved with `auto_refresh` are contacted, over TLS that trusts only the approved CA
+//! bundle. A refresh runs:
 //!
-//! Only the primary refreshes keys. The next one begins anew.
+//! - immediately when the issuer's record or CA bundle changes
+//! - every `jwt.key_refresh_interval`
+//! - when a token refers to an unknown key ([`crate::execute::jwks_refresh_requests`])
+//!
+//! The published keys replace the issuer's stored keys, in a transaction that re-reads the approved records (D32). On
+//! failure the old keys stay in place, and the failure is counted, logged and retried soon.
+//!
+//! Only the primary refreshes keys. A new primary starts with a fresh schedule.
 
 mod discovery;
 mod fetch;
@@ -27,28 +31,28 @@ use tokio::{
 use crate::{NodeService, clock, cluster::primary};
 use fetch::{Failure, Fetcher};
 
-/// Maximum number of issuers that are asked; others are ignored, in the order of their names.
+/// Maximum number of issuers that are refreshed. Issuers beyond this number, in name order, are ignored.
 const MAX_ISSUERS: usize = 64;
 
 /// Maximum number of concurrent refreshes.
 const MAX_CONCURRENT: usize = 4;
 
-/// Minimum pause between two looks at the issuer records. A busy service commits thousands of times a second.
+/// Minimum delay between checks of the issuer records. A busy service commits thousands of times a second.
 const LOOK_PAUSE: Duration = Duration::from_millis(50);
 
-/// Pause before the first retry of an issuer. It doubles with each failure, up to the refresh interval.
+/// Delay before the first retry of a failed refresh. It doubles with each failure, up to the refresh interval.
 const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-/// Pause without any issuer to refresh.
+/// Time to sleep when there is no issuer to refresh.
 const IDLE: Duration = Duration::from_secs(3600);
 
-/// Failures in a row after which the members are told: half a minute.
+/// Number of consecutive failures, about half a minute's worth, after which the failure is reported to the members.
 const TOLD_AFTER: u32 = 3;
 
-/// Longest pause that an issuer can ask for.
+/// Maximum `Retry-After` delay that is honoured.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(24 * 3600);
 
-/// Refreshes keys until the node stops.
+/// Refreshes token issuer keys until the node stops.
 pub(crate) async fn run(service: NodeService, interval: Duration, mut stopping: watch::Receiver<bool>) {
     let refresh = || {
         Refresher {
@@ -73,7 +77,7 @@ struct Refresher {
     running: JoinSet<(Due, Result<Refreshed, Failure>)>,
 }
 
-/// The last changes of issuers and bundles.
+/// The IDs of the transactions that last changed the issuer table and the CA bundle table.
 type Versions = [TxId; 2];
 
 fn versions(state: &State) -> Versions {
@@ -100,7 +104,7 @@ impl Refresher {
         }
     }
 
-    /// Updates the plan, if issuers or bundles have changed.
+    /// Updates the refresh schedule if the issuers or CA bundles have changed.
     fn look(&mut self) {
         let state = self.service.state();
         let now = versions(&state);
@@ -109,7 +113,7 @@ impl Refresher {
         }
     }
 
-    /// Schedules the issuers whose keys are wanted.
+    /// Schedules an immediate refresh for each issuer whose keys a request is waiting for.
     fn hasten(&mut self) {
         for issuer in self.service.wanted_keys().take() {
             if !self.plan.hasten(&issuer, Instant::now()) {
@@ -143,7 +147,7 @@ impl Refresher {
         }
     }
 
-    /// Tells the members whether the keys of an issuer can be fetched, unless they know.
+    /// Records for the members whether an issuer's keys can be fetched, unless the ledger already says so.
     async fn tell(&self, issuer: &str, is_fetched: bool) {
         let is_noted = self
             .service
@@ -164,7 +168,7 @@ impl Refresher {
     }
 }
 
-/// Waits until the issuers or bundles are not those that were seen.
+/// Waits until the issuers or CA bundles differ from the versions in `seen`.
 async fn changed(service: &NodeService, seen: Option<Versions>) {
     loop {
         let committed = service.committed();
@@ -172,7 +176,7 @@ async fn changed(service: &NodeService, seen: Option<Versions>) {
             return;
         }
         let next = committed.state.tx_id().seqno + 1;
-        // The wait may be long, and would keep the memory of an earlier state.
+        // Drop the state now, so that its memory is not retained during a potentially long wait.
         drop(committed);
         if service.replica().wait_for_commit(next).await.is_err() {
             // The node is about to stop.
@@ -182,7 +186,7 @@ async fn changed(service: &NodeService, seen: Option<Versions>) {
     }
 }
 
-/// Returns the issuers to refresh, each with its bundle or the reason why there is none.
+/// Returns the issuers to refresh, each with its CA bundle or the reason why it has none.
 fn wanted(state: State) -> Vec<Due> {
     let mut tx = Tx::new(state);
     let names: Vec<_> = tx
@@ -210,13 +214,12 @@ fn wanted(state: State) -> Vec<Due> {
     wanted
 }
 
-/// The outcome of a refresh.
 enum Refreshed {
-    /// The keys were replaced by this transaction.
+    /// The issuer's keys were replaced in the given transaction.
     Changed(TxId),
     /// The keys are unchanged.
     Same,
-    /// The voted records changed during the refresh.
+    /// The issuer's record or CA bundle changed during the refresh.
     Superseded,
 }
 
@@ -224,7 +227,7 @@ async fn refresh_one(service: &NodeService, due: &Due) -> Result<Refreshed, Fail
     let bundle = due.bundle.as_ref().map_err(Clone::clone)?;
     let (name, jwks) = discovery::keys_of(&due.issuer, &Fetcher::trusting(bundle)?).await?;
     let (keys, odd) = jwt::usable_keys(&due.issuer, &jwks, Some(&name))?;
-    // If no key is usable, the whole set is passed on: its refusal lists the reasons.
+    // If no key is usable, pass on the whole set, so that the resulting error lists the reason for each key.
     let jwks = if keys.is_empty() { jwks } else { json!({ "keys": keys }) };
     for key in odd.iter().filter(|key| !key.is_for_others) {
         tracing::warn!(issuer = due.issuer, why = key.why, "ignoring a token issuer's key");
@@ -232,7 +235,7 @@ async fn refresh_one(service: &NodeService, due: &Due) -> Result<Refreshed, Fail
     Ok(commit(service, &due.issuer, bundle, &name, &jwks).await?)
 }
 
-/// Sets the keys of an issuer. `name` is the one that it gives itself.
+/// Commits an issuer's fetched keys. `name` is the issuer name from its discovery document.
 async fn commit(
     service: &NodeService,
     issuer: &str,
@@ -272,18 +275,18 @@ fn report(issuer: &str, outcome: Result<Refreshed, Failure>) {
     }
 }
 
-// The schedule.
+// The refresh schedule.
 
 /// An issuer to refresh.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Due {
-    /// The name of the issuer, which is its URL.
+    /// The issuer's name, which is also its URL.
     issuer: String,
-    /// The trusted certificates for its server, or the reason why there are none.
+    /// The CA certificates to trust for the issuer's server, or the reason why there are none.
     bundle: Result<Bundle, String>,
 }
 
-/// The schedule of refreshes.
+/// The schedule of token issuer key refreshes.
 struct Plan {
     interval: Duration,
     issuers: BTreeMap<String, Planned>,
@@ -293,10 +296,10 @@ struct Planned {
     due: Due,
     at: Instant,
     failures: u32,
-    /// The time that the server has named for the next request.
+    /// The earliest time for the next request, if the server sent `Retry-After`.
     held_until: Option<Instant>,
     is_running: bool,
-    /// Whether its keys are wanted by a request that no refresh has begun after.
+    /// Whether a request has asked for this issuer's keys since the last refresh started.
     is_wanted: bool,
 }
 
@@ -321,7 +324,7 @@ impl Plan {
         }
     }
 
-    /// Replaces the issuers. New and changed ones are due immediately.
+    /// Replaces the set of scheduled issuers. New and changed issuers are due immediately.
     fn update(&mut self, wanted: Vec<Due>, now: Instant) {
         let mut before = std::mem::take(&mut self.issuers);
         let plan = |due: Due| {
@@ -331,7 +334,7 @@ impl Plan {
         self.issuers = wanted.into_iter().map(plan).collect();
     }
 
-    /// Returns at most `most` issuers that are due, whose refresh begins now.
+    /// Marks up to `most` due issuers as running, and returns them.
     fn start(&mut self, most: usize, now: Instant) -> Vec<Due> {
         let due = self
             .issuers
@@ -346,7 +349,8 @@ impl Plan {
             .collect()
     }
 
-    /// Makes an issuer due, since its keys are wanted. Returns `false` if it is not refreshed, or its server has named a later time.
+    /// Makes an issuer due immediately, because a request is waiting for its keys. Returns `false` if the issuer is not
+    /// scheduled, or if its server has asked for a longer delay.
     fn hasten(&mut self, issuer: &str, now: Instant) -> bool {
         let planned = self.issuers.get_mut(issuer);
         let Some(planned) = planned.filter(|planned| planned.held_until.is_none_or(|until| until <= now)) else {
@@ -357,7 +361,7 @@ impl Plan {
         true
     }
 
-    /// Returns how many refreshes of an issuer have failed in a row.
+    /// Returns the number of consecutive failed refreshes for an issuer.
     fn failures(&self, issuer: &str) -> u32 {
         self.issuers.get(issuer).map_or(0, |planned| planned.failures)
     }
@@ -368,8 +372,8 @@ impl Plan {
         waiting.map(|planned| planned.at).min().unwrap_or(now + IDLE)
     }
 
-    /// Schedules the next refresh of an issuer after an attempt, not before the time that its server has named. Returns whether nobody
-    /// waits for another one.
+    /// Schedules an issuer's next refresh after an attempt, honouring any `Retry-After` from its server. Returns `true`
+    /// unless a request is waiting for a further refresh.
     fn done(&mut self, due: &Due, outcome: Result<(), &Failure>, now: Instant) -> bool {
         let planned = self.issuers.get_mut(&due.issuer);
         let Some(planned) = planned.filter(|planned| planned.due == *due) else {
@@ -398,7 +402,7 @@ impl Plan {
     }
 }
 
-/// Subtracts up to a tenth at random, so that nodes that were started together spread their requests.
+/// Shortens `wait` by a random amount of up to 10%, so that nodes that started together spread out their requests.
 fn spread(wait: Duration) -> Duration {
     let random = crypto::random_bytes::<1>().map_or(0, |[byte]| u32::from(byte));
     wait - wait * random / 2560
@@ -420,7 +424,7 @@ mod tests {
         }
     }
 
-    /// Starts what is due, and ends it with this outcome. Returns the names.
+    /// Starts every refresh that is due and finishes it with `outcome`. Returns the names of the refreshed issuers.
     fn refreshed(plan: &mut Plan, outcome: Result<(), &Failure>, now: Instant) -> Vec<String> {
         let due = plan.start(MAX_ISSUERS, now);
         due.into_iter()

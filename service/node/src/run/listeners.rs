@@ -1,6 +1,7 @@
-//! The sockets of a node, which are opened before anything else, and the limit on open files.
+//! Opens a node's listening sockets, which happens before anything else at startup, and raises the limit on open files.
 //!
-//! After a boot, an address of the machine may come late (DHCP, VPN, a virtual address). The node waits for it.
+//! After a boot, an IP address may be assigned to the machine late (DHCP, VPN or a virtual address). The node waits for
+//! the address.
 
 mod open_files;
 
@@ -20,17 +21,18 @@ use crate::{
 };
 pub(crate) use open_files::raise_file_limit;
 
-/// How long to wait for an address that an ending process still uses, and the pause between attempts.
+/// Maximum time to wait for an address that an exiting process still holds. Attempts are `BIND_RETRY_PAUSE` apart.
 const BIND_TIMEOUT: Duration = Duration::from_secs(1);
 
 const BIND_RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// Pause before an address that this machine does not have is tried again, and the interval between log lines about it.
+/// Delay before retrying an address that is not assigned to this machine. The wait is logged every
+/// `MISSING_LOG_INTERVAL`.
 const MISSING_RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 const MISSING_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Listens on all interfaces for clients, and stores the ports that the operating system chose in the configuration.
+/// Binds all client-facing interfaces, and updates `config` with the ports that the operating system chose.
 pub(super) async fn for_clients(config: &mut Config) -> Result<Vec<TcpListener>> {
     let mut listeners = Vec::new();
     for interface in &mut config.network.rpc_interfaces {
@@ -39,8 +41,8 @@ pub(super) async fn for_clients(config: &mut Config) -> Result<Vec<TcpListener>>
     Ok(listeners)
 }
 
-/// Listens for other nodes. Only a node that joins needs them for its start, so any other one starts without the address, and
-/// listens once the machine has it, and no other program uses it.
+/// Binds the node-to-node address. Only a joining node needs the address in order to start. Any other node starts
+/// without it, and listens once the address is assigned to the machine and not in use.
 pub(super) async fn for_nodes(config: &mut Config) -> Result<Option<Socket>> {
     let joins = matches!(config.command.kind, CommandKind::Join(_));
     let address = &mut config.network.node_to_node;
@@ -82,8 +84,8 @@ pub(super) async fn for_admin(config: &Config) -> Result<Option<TcpListener>> {
     Ok(Some(listener))
 }
 
-/// Closes the connections of clients until this node can serve them: a client that waited would not ask another node. Does not
-/// return.
+/// Closes every incoming client connection while this node cannot serve requests, because a client left waiting would
+/// not try another node. Never returns.
 pub(super) async fn close_connections(listeners: &[TcpListener]) {
     std::future::poll_fn(|context| {
         for listener in listeners {
@@ -96,7 +98,7 @@ pub(super) async fn close_connections(listeners: &[TcpListener]) {
     .await
 }
 
-/// Listens on an address, and stores the port that the operating system chose in it.
+/// Binds `address`, and updates it with the port that the operating system chose.
 async fn listen(address: &mut Address) -> Result<TcpListener> {
     let listener = bind_patiently(&address.bind, readiness::announce).await;
     listener
@@ -107,7 +109,7 @@ async fn listen(address: &mut Address) -> Result<TcpListener> {
         })
 }
 
-/// Stores the address of a socket, with the port that the operating system chose.
+/// Updates `address` with the listener's actual local address, including the port that the operating system chose.
 fn bound(listener: TcpListener, address: &mut Address) -> io::Result<TcpListener> {
     let bound = listener.local_addr()?.to_string();
     if address.published == address.bind {
@@ -117,7 +119,7 @@ fn bound(listener: TcpListener, address: &mut Address) -> io::Result<TcpListener
     Ok(listener)
 }
 
-/// Listens for other nodes once this machine has the address, and no other program uses it.
+/// Binds the node-to-node address once it is assigned to this machine and no other program is using it.
 async fn listen_later(address: String) -> TcpListener {
     let mut is_reported = false;
     loop {
@@ -145,7 +147,8 @@ async fn listen_later(address: String) -> TcpListener {
     }
 }
 
-/// Binds an address, and waits for it if this machine does not have it yet. `report` gets the reason for the delay.
+/// Binds an address, waiting for it to be assigned to this machine if necessary. `report` is called with the reason for
+/// the delay.
 async fn bind_patiently(address: &str, report: impl Fn(&str)) -> io::Result<TcpListener> {
     let mut logged: Option<Instant> = None;
     loop {
@@ -164,8 +167,8 @@ async fn bind_patiently(address: &str, report: impl Fn(&str)) -> io::Result<TcpL
     }
 }
 
-/// Binds an address, with retries. A process that was killed while it started a script host leaves its sockets to that
-/// until it executes the new program; an immediate restart of the node must not fail for it.
+/// Binds an address, retrying briefly if it is in use. If a node is killed while spawning a script host, the child
+/// process holds the node's sockets until it calls `exec`. That must not make an immediate restart fail.
 async fn bind(address: &str) -> io::Result<TcpListener> {
     let started = Instant::now();
     loop {
@@ -223,7 +226,7 @@ mod tests {
         );
     }
 
-    /// Otherwise the others would go on without this node until it starts again.
+    /// The node must bind late, or the cluster would continue without it until its next restart.
     #[tokio::test]
     async fn other_nodes_reach_this_one_once_no_other_program_uses_its_address() {
         let held = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -237,7 +240,8 @@ mod tests {
         assert_eq!(listener.local_addr().unwrap(), address);
     }
 
-    /// The address is reserved for documentation (RFC 5737), so no machine has it. It is only bound, never asked.
+    /// The test address is reserved for documentation (RFC 5737), so no machine has it. The test only binds the address
+    /// and never connects to it.
     #[tokio::test]
     async fn an_address_that_the_machine_does_not_have_is_waited_for() {
         let reported = Mutex::new(Vec::new());

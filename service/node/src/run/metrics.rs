@@ -1,6 +1,6 @@
-//! Metrics of a node, in the text format of Prometheus.
+//! Node metrics in the Prometheus text format.
 //!
-//! No metric is secret: they are numbers, dates, and values that the public API returns too.
+//! No metric is secret. The metrics are numbers, dates and values that the public API also returns.
 
 mod process;
 mod scrape;
@@ -23,23 +23,23 @@ use crate::{
 };
 use process::Process;
 
-/// No metric here has exemplars.
+/// The exemplar argument for all metrics, none of which has an exemplar.
 const NONE: Option<&Exemplar<[(&str, &str); 0], f64>> = None;
 
-/// All metrics of a node.
+/// The registry of all of a node's metrics.
 pub(crate) struct Metrics {
     registry: Registry,
 }
 
 impl Metrics {
-    /// Creates the metrics of a node that starts, or waits until it may join: those of its process.
+    /// Creates the metrics for a node that is starting up or waiting to join. Only process metrics are included.
     pub(crate) fn of_start() -> Self {
         let mut registry = Registry::default();
         registry.register_collector(Box::new(Process { serves: false }));
         Self { registry }
     }
 
-    /// Creates the metrics of a service and its interfaces. `now` returns the seconds since 1970.
+    /// Creates the metrics for a running service and its interfaces. `now` must return Unix time in seconds.
     pub(crate) fn new(
         service: NodeService,
         counters: &RequestCounters,
@@ -57,7 +57,8 @@ impl Metrics {
         Self { registry }
     }
 
-    /// Returns the page. It reads files of the operating system, so it must not run on the threads of the runtime.
+    /// Renders all metrics in the Prometheus text format. This reads operating system files, so it must not run on an
+    /// async runtime thread.
     pub(crate) fn page(&self) -> Result<String, fmt::Error> {
         let mut page = String::new();
         prometheus_text::encode(&mut page, &self.registry)?;
@@ -65,7 +66,7 @@ impl Metrics {
     }
 }
 
-/// Runs scripts, and counts their outcomes.
+/// A script engine wrapper that records each script's outcome in the metrics.
 pub(crate) struct CountedEngine {
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) counters: Arc<RequestCounters>,
@@ -96,19 +97,18 @@ impl Engine for CountedEngine {
 
 // Encoding.
 
-/// Names and values of labels; empty for a metric with a single series.
+/// Label names and values. Empty for a metric with a single series.
 type Labels<'a, const N: usize> = [(&'a str, &'a str); N];
 
-/// Writes metrics whose values are read on request.
+/// Encodes metrics whose values are read at scrape time.
 struct Page<'a>(DescriptorEncoder<'a>);
 
 impl Page<'_> {
-    /// Writes a gauge.
     fn gauge(&mut self, name: &str, help: &str, value: impl EncodeGaugeValue) -> fmt::Result {
         self.gauges(name, help, [([], value)])
     }
 
-    /// Writes the series of a gauge.
+    /// Writes a gauge with one series per label set.
     fn gauges<'l, const N: usize, V: EncodeGaugeValue>(
         &mut self,
         name: &str,
@@ -120,12 +120,12 @@ impl Page<'_> {
         })
     }
 
-    /// Writes a counter; `_total` is appended to its name.
+    /// Writes a counter. The encoder appends `_total` to its name.
     fn counter(&mut self, name: &str, help: &str, value: impl EncodeCounterValue) -> fmt::Result {
         self.counters(name, help, [([], value)])
     }
 
-    /// Writes the series of a counter.
+    /// Writes a counter with one series per label set.
     fn counters<'l, const N: usize, V: EncodeCounterValue>(
         &mut self,
         name: &str,
@@ -137,7 +137,7 @@ impl Page<'_> {
         })
     }
 
-    /// Writes a histogram of integers. Buckets are pairs of upper bound and count.
+    /// Writes a histogram of integers. Each bucket is a pair of upper bound and count.
     fn histogram(&mut self, name: &str, help: &str, sum: u64, buckets: &[(u64, u64)]) -> fmt::Result {
         let mut encoder = self
             .0
@@ -158,7 +158,7 @@ impl Page<'_> {
         series: impl IntoIterator<Item = (Labels<'l, N>, V)>,
         write: impl Fn(&mut MetricEncoder<'_>, &V) -> fmt::Result,
     ) -> fmt::Result {
-        // The registry ends its own help texts with a full stop too.
+        // Append a full stop, as the registry does for its own help strings.
         let mut encoder = self.0.encode_descriptor(name, &format!("{help}."), None, kind)?;
         for (labels, value) in series {
             if N == 0 {
@@ -171,7 +171,6 @@ impl Page<'_> {
     }
 }
 
-/// Converts to the nearest float.
 #[expect(
     clippy::cast_precision_loss,
     reason = "the lost precision does not matter in metrics"
@@ -180,7 +179,7 @@ fn as_float(number: u64) -> f64 {
     number as f64
 }
 
-/// Name and help of the metric that an alarm for a total outage looks at. A node that waits has it, too.
+/// Name and help string of the metric that total-outage alerts watch. A node that is still starting up exports it too.
 const HAS_PRIMARY: (&str, &str) = (
     "cgs_node_has_primary",
     "1 if this node is the primary and has a quorum, or is in contact with the primary",

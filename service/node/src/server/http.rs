@@ -1,8 +1,8 @@
-//! The HTTP server: sockets, TLS sessions, HTTP/1.1 and HTTP/2. It delivers requests with their bodies, and sends
+//! The HTTP server, covering sockets, TLS sessions, HTTP/1.1 and HTTP/2. It reads complete requests and sends
 //! responses.
 //!
-//! This layer refuses excess sessions, data that is not HTTP, and too large headers and bodies, and closes idle
-//! sessions. Everything else goes to the [`HttpHandler`].
+//! This layer rejects excess sessions, non-HTTP data and oversized headers or bodies, and closes idle sessions.
+//! Everything else is passed to the [`HttpHandler`].
 
 mod activity;
 mod body;
@@ -39,61 +39,57 @@ pub(crate) use respond::TRANSACTION_ID;
 pub use respond::{ErrorForm, empty, refuse_in, relay, respond, respond_in_pieces, respond_within, stream};
 pub use response::Answer;
 
-/// How long open sessions may take to end when the node stops.
+/// Time allowed for open sessions to finish when the node stops.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 
 /// Maximum interval between checks for idle sessions.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(15);
 
-/// Pause after a connection could not be accepted, for example for lack of file descriptors.
+/// Delay after a failure to accept a connection, for example because file descriptors ran out.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// Requests in progress. Sessions of HTTP/1.1 have one each, those of HTTP/2 up to a hundred.
+/// Limit on requests in progress per interface. An HTTP/1.1 session has one request at a time, and an HTTP/2 session up
+/// to a hundred.
 pub(crate) const REQUESTS: Limit = Limit::slots("requests per interface", 16 << 10);
 
-/// Memory of requests that arrive or are being answered, at least four times that of the largest body. Senders are not
-/// authenticated yet, may be slow, and have up to a hundred requests in each session of HTTP/2.
+/// Memory limit for requests that are being received or handled. It is raised if necessary to four times the maximum
+/// body size. The limit is needed because senders are not yet authenticated, may be slow, and can open up to a hundred
+/// requests per HTTP/2 session.
 pub(crate) const REQUEST_MEMORY: Limit = Limit::bytes("requests in progress", 256 << 20);
 
-/// Memory of responses until their clients have read them.
+/// Memory limit for responses that clients have not finished reading.
 pub(crate) const RESPONSE_MEMORY: Limit = Limit::bytes("unread responses", 256 << 20);
 
-/// Responses up to this many bytes are not counted.
+/// Responses of up to this many bytes do not count against the response memory limit.
 const SMALL_RESPONSE: usize = 4 << 10;
 
-/// An HTTP response.
 pub type HttpResponse = http::Response<Answer>;
 
-/// The client of a session.
+/// The client at the other end of a session.
 #[derive(Debug)]
 pub struct Peer {
-    /// The client certificate whose key was proven, if there is one.
+    /// The certificate with which the client authenticated in the TLS handshake, if any.
     pub certificate: Option<ClientCertificate>,
-    /// The interface of the session.
+    /// The interface on which the session was accepted.
     pub interface: Arc<HttpInterface>,
 }
 
-/// A request with its complete body.
+/// An HTTP request whose body has been read completely.
 #[derive(Debug, Clone)]
 pub struct HttpRequest {
-    /// The method.
     pub method: Method,
-    /// The request target.
     pub uri: Uri,
-    /// The headers.
     pub headers: HeaderMap,
-    /// The body.
     pub body: Bytes,
-    /// The client.
     pub peer: Arc<Peer>,
 }
 
-/// Handles requests.
+/// Handles the requests that the HTTP server receives.
 pub trait HttpHandler: Send + Sync + 'static {
-    /// Returns the response to a request.
     fn answer(&self, request: HttpRequest) -> impl Future<Output = HttpResponse> + Send;
 
-    /// Returns the form of errors that the client of a request reads, also of those that the server finds before the handler.
+    /// Returns the error format that the request's client expects. The server also uses it for errors that it detects
+    /// before calling the handler.
     fn error_form(&self, _: &Uri, _: &HeaderMap) -> ErrorForm {
         ErrorForm::JSON
     }
@@ -103,18 +99,17 @@ pub trait HttpHandler: Send + Sync + 'static {
 
 /// A listening socket with its settings.
 pub struct Endpoint {
-    /// The name and limits.
+    /// The interface's name and limits.
     pub interface: Arc<HttpInterface>,
-    /// The socket.
     pub listener: TcpListener,
-    /// TLS; `None` for an interface without it.
+    /// The TLS configuration, or `None` for a plaintext interface.
     pub tls: Option<Arc<ServerConfig>>,
-    /// How long a session may be idle.
+    /// Time after which an idle session is closed.
     pub idle_timeout: Duration,
 }
 
-/// Accepts and serves sessions until `stop` holds `true` or its sender is dropped. Requests in progress may then finish
-/// within [`SHUTDOWN_GRACE`].
+/// Accepts and serves sessions until `stop` becomes `true` or its sender is dropped. Requests in progress then have
+/// [`SHUTDOWN_GRACE`] to finish.
 pub async fn serve<H: HttpHandler>(endpoint: Endpoint, handler: Arc<H>, stop: watch::Receiver<bool>) {
     let name = format!("interface {}", endpoint.interface.name);
     supervisor::restarted(&name, || accept(&endpoint, handler.clone(), stop.clone())).await;
@@ -138,7 +133,7 @@ async fn accept<H: HttpHandler>(endpoint: &Endpoint, handler: Arc<H>, mut stop: 
             _ = sweep.tick() => sessions.end_idle(endpoint.idle_timeout),
             () = stopped(&mut stop) => break,
         }
-        // Removes finished tasks, so that the set does not grow.
+        // Reap finished tasks, so that the set does not grow without bound.
         while tasks.try_join_next().is_some() {}
     }
     sessions.end_all();
@@ -148,9 +143,9 @@ async fn accept<H: HttpHandler>(endpoint: &Endpoint, handler: Arc<H>, mut stop: 
     }
 }
 
-/// Returns when `stop` holds `true`.
+/// Waits until `stop` becomes `true`.
 pub(crate) async fn stopped(stop: &mut watch::Receiver<bool>) {
-    // A dropped sender counts as a stop too.
+    // A dropped sender also counts as a stop signal.
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
@@ -170,25 +165,24 @@ fn admit<H: HttpHandler>(
 
 // Interfaces, with their limits and counters.
 
-/// A named address of the node, with its limits and counters.
+/// One of the node's named HTTP interfaces, with its limits and counters.
 #[derive(Debug)]
 pub struct HttpInterface {
-    /// Its name in the configuration.
+    /// The interface's name in the configuration.
     pub name: String,
-    /// Soft limit of sessions. Requests of further ones get 503.
+    /// Soft limit on open sessions. Requests on sessions beyond this limit receive 503.
     pub soft_cap: usize,
-    /// Hard limit of sessions. Further connections are dropped.
+    /// Hard limit on open sessions. Connections beyond this limit are dropped.
     pub hard_cap: usize,
-    /// Limits of HTTP.
     pub limits: HttpLimits,
-    /// How long the primary may take for a forwarded request, if configured.
+    /// Timeout for the primary's response to a forwarded request, if configured.
     pub forwarding_timeout: Option<Duration>,
-    /// The address to which requests for the primary are redirected; `None` to forward them.
+    /// Where to redirect requests that need the primary, or `None` to forward them instead.
     pub redirection: Option<RedirectTarget>,
     sessions: Limiter,
     entered: AtomicUsize,
     peak: AtomicUsize,
-    /// Counters of refusals.
+    /// Counters of rejected connections and requests.
     refused: Refused,
     request_memory: Limiter,
     response_memory: Limiter,
@@ -207,35 +201,34 @@ struct Refused {
     dropped: AtomicUsize,
 }
 
-/// Counters of an interface, for `GET /node/metrics` and the metrics of the operator.
+/// A snapshot of an interface's counters, for `GET /node/metrics` and the Prometheus metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Counts {
-    /// Open sessions.
+    /// Number of sessions that are currently open.
     pub active: usize,
-    /// Most sessions that were open at the same time.
+    /// Highest number of sessions that have been open at the same time.
     pub peak: usize,
-    /// Requests that were not HTTP.
+    /// Number of requests that were not valid HTTP.
     pub parsing: usize,
-    /// Requests whose head was too large.
+    /// Number of requests whose head was too large.
     pub header_too_large: usize,
-    /// Requests whose body was too large.
+    /// Number of requests whose body was too large.
     pub body_too_large: usize,
-    /// Sessions that were opened within the soft limit.
+    /// Number of sessions that were opened within the soft limit.
     pub opened: usize,
-    /// Sessions that ended during the TLS handshake.
+    /// Number of sessions that ended during the TLS handshake.
     pub handshake: usize,
-    /// Requests over the memory limit.
+    /// Number of requests rejected by the memory limit.
     pub no_room: usize,
-    /// Requests over the limit of concurrent requests.
+    /// Number of requests rejected by the limit on concurrent requests.
     pub busy: usize,
-    /// Sessions over the soft limit.
+    /// Number of sessions that exceeded the soft limit.
     pub surplus: usize,
-    /// Connections over the hard limit.
+    /// Number of connections dropped by the hard limit.
     pub dropped: usize,
 }
 
 impl HttpInterface {
-    /// Creates an interface from its configuration.
     #[must_use]
     pub fn new(config: &RpcInterface) -> Self {
         Self {
@@ -257,7 +250,6 @@ impl HttpInterface {
         }
     }
 
-    /// Returns the counters.
     #[must_use]
     pub fn counts(&self) -> Counts {
         Counts {
@@ -275,7 +267,7 @@ impl HttpInterface {
         }
     }
 
-    /// Admits a new session, or drops it over the hard limit.
+    /// Admits a new session, or returns `None` if the hard limit has been reached.
     fn admit_session(&self) -> Option<Permit> {
         let Ok(permit) = self.sessions.admit() else {
             increment(&self.refused.dropped);
@@ -290,17 +282,18 @@ impl HttpInterface {
         Some(permit)
     }
 
-    /// Returns whether a session is over the soft limit: its requests are answered 503, then it ends.
+    /// Returns whether a session exceeds the soft limit. Such a session's requests receive 503, and the session is then
+    /// closed.
     fn is_surplus(&self, session: &Permit) -> bool {
         session.position() > self.soft_cap
     }
 
-    /// Admits a request, which is in progress until the permit is dropped.
+    /// Admits a request, which counts as in progress until the permit is dropped.
     fn admit_request(&self) -> Result<Permit, Exceeded> {
         self.requests.admit().inspect_err(|_| increment(&self.refused.busy))
     }
 
-    /// Admits a response of so many bytes until its client has read it. Small ones need no permit.
+    /// Reserves response memory for `bytes` until the permit is dropped. Small responses need no permit.
     fn admit_response(&self, bytes: usize) -> Result<Option<Permit>, Exceeded> {
         if bytes <= SMALL_RESPONSE {
             return Ok(None);

@@ -1,8 +1,8 @@
-//! Server-side TLS 1.2 and 1.3, with any well-formed client certificate or none.
+//! Server-side TLS 1.2 and 1.3. Clients may present any well-formed certificate, or none.
 //!
-//! A client certificate only proves possession of its key, which is checked here; its owner is looked up for each
-//! request. A session of TLS 1.3 may be resumed within the hour in which the key was proven (see [`Sessions`]), and
-//! then has the same certificate. There is no early data (0-RTT), so handshakes cannot be replayed.
+//! This layer checks only that the client holds the certificate's private key. The certificate's owner is looked up for
+//! each request. A TLS 1.3 session can be resumed, with the same certificate, only within the one-hour period in which
+//! the client proved its key (see [`Sessions`]). Early data (0-RTT) is disabled, so handshakes cannot be replayed.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -23,35 +23,35 @@ use rustls::{
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use supervisor::Mutex;
 
-/// Maximum number of stored sessions; the oldest are evicted.
+/// Maximum number of stored TLS sessions. The oldest sessions are evicted first.
 const MAX_SESSIONS: usize = 4096;
 
-/// Maximum size of a session in bytes, most of which is the client's certificate chain.
+/// Maximum size of one stored session in bytes, most of which is the client's certificate chain.
 const MAX_SESSION_BYTES: usize = 16 << 10;
 
-/// Maximum size of all sessions, in bytes.
+/// Maximum total size of all stored sessions, in bytes.
 const MAX_BYTES: usize = 8 << 20;
 
-/// All sessions are dropped at the end of each period.
+/// Length of a resumption period. All stored sessions are dropped at the end of each period.
 const PERIOD: Duration = Duration::from_secs(3600);
 
-/// At the start of a period no session is stored for this time: several times the duration of a handshake.
+/// Time at the start of each period during which no session is stored. It is several times the duration of a handshake.
 const PAUSE: Duration = Duration::from_secs(60);
 
-/// An error of the TLS configuration.
+/// An error in setting up TLS.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsError {
     /// The key cannot be used, or does not match the certificate.
     #[error("the node's key and certificate cannot be used for TLS: {0}")]
     Identity(String),
-    /// The provider does not support the configuration.
+    /// The crypto provider does not support the configuration.
     #[error("failed to set up TLS: {0}")]
     Setup(#[from] Error),
 }
 
-/// Selects the certificate that the node presents, which can be replaced while connections are open. Without one,
-/// handshakes fail.
+/// Provides the certificate that the node presents. The certificate can be replaced while connections are open.
+/// Handshakes fail until a certificate is set.
 #[derive(Debug, Default)]
 pub struct CertificateResolver {
     current: ArcSwapOption<CertifiedKey>,
@@ -64,13 +64,13 @@ impl CertificateResolver {
         Arc::default()
     }
 
-    /// The current certificate, DER.
+    /// Returns the current certificate in DER format.
     #[cfg(test)]
     pub(crate) fn current(&self) -> Option<Vec<u8>> {
         self.chain().into_iter().next()
     }
 
-    /// The current certificate and those that follow it, DER.
+    /// Returns the current certificate chain in DER format, leaf first.
     #[cfg(test)]
     pub(crate) fn chain(&self) -> Vec<Vec<u8>> {
         let current = self.current.load();
@@ -78,18 +78,18 @@ impl CertificateResolver {
         chain.map(|one| one.to_vec()).collect()
     }
 
-    /// Presents a certificate on new connections.
+    /// Sets the certificate to present on new connections.
     ///
     /// # Errors
-    /// [`TlsError::Identity`] if the key does not match the certificate.
+    /// Returns [`TlsError::Identity`] if the key does not match the certificate.
     pub fn replace(&self, certificate: &Certificate, key: &SigningKey) -> Result<(), TlsError> {
         self.replace_chain(&[certificate], key)
     }
 
-    /// Presents a certificate on new connections, followed by those of issuers.
+    /// Sets the certificate chain to present on new connections, leaf first.
     ///
     /// # Errors
-    /// As [`Self::replace`].
+    /// Returns the same errors as [`Self::replace`].
     pub fn replace_chain(&self, chain: &[&Certificate], key: &SigningKey) -> Result<(), TlsError> {
         let wrong = |why: &dyn ToString| TlsError::Identity(why.to_string());
         let der = key.to_pkcs8_der().map_err(|why| wrong(&why))?;
@@ -109,13 +109,13 @@ impl ResolvesServerCert for CertificateResolver {
     }
 }
 
-/// Creates the server configuration. `protocols` are offered by ALPN, the preferred one first.
+/// Creates the TLS server configuration. `protocols` lists the ALPN protocols in order of preference.
 ///
 /// # Errors
-/// [`TlsError::Setup`]
+/// Returns [`TlsError::Setup`] if the crypto provider does not support the configuration.
 pub fn server_config(identity: Arc<CertificateResolver>, protocols: &[&[u8]]) -> Result<Arc<ServerConfig>, TlsError> {
     let provider = Arc::new(aws_lc_rs::default_provider());
-    // Any certificate that can be parsed is accepted, from any issuer.
+    // Accept any client certificate that can be parsed, from any issuer.
     let is_well_formed = |client: &CertificateDer<'_>| ParsedCertificate::try_from(client).map(drop);
     let verifier = Arc::new(PeerVerifier::of_clients(&provider, is_well_formed).optional());
     let mut config = ServerConfig::builder_with_provider(provider)
@@ -124,17 +124,17 @@ pub fn server_config(identity: Arc<CertificateResolver>, protocols: &[&[u8]]) ->
         .with_cert_resolver(identity);
     config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
     config.session_storage = Arc::new(Sessions::default());
-    // A ticket is valid once, and each resumed session gets the next one.
+    // One ticket is enough, because tickets are single-use and each resumed session receives a new ticket.
     config.send_tls13_tickets = 1;
     config.max_early_data_size = 0;
     Ok(Arc::new(config))
 }
 
-/// Checks that a client can authenticate with a certificate. TLS rejects some that are well-formed, for example those
-/// of X.509 version 1.
+/// Checks that a client could authenticate with `certificate`. TLS rejects some well-formed certificates, such as X.509
+/// version 1 certificates.
 ///
 /// # Errors
-/// The reason, and the command that makes a usable certificate for the same key.
+/// Returns a message with the reason and the command that creates a usable certificate for the same key.
 pub(crate) fn check_client_certificate(certificate: &Certificate) -> Result<(), String> {
     let der = CertificateDer::from(certificate.der());
     let Err(why) = ParsedCertificate::try_from(&der) else {
@@ -154,24 +154,24 @@ pub(crate) fn check_client_certificate(certificate: &Certificate) -> Result<(), 
 
 // Client certificates.
 
-/// A client certificate whose key was proven. Its owner is not stored, since that may change between two requests.
+/// A client certificate whose private key the client proved to hold in the TLS handshake. The owner is not stored here,
+/// because it may change between requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientCertificate {
-    /// SHA-256 of the DER, in hexadecimal: the id of the member or user.
+    /// The hex-encoded SHA-256 hash of the DER certificate, which is the member or user ID.
     pub id: String,
-    /// Start of validity, in seconds since 1970.
+    /// Start of the validity period, as Unix time in seconds.
     pub not_before: i64,
-    /// End of validity, in seconds since 1970.
+    /// End of the validity period, as Unix time in seconds.
     pub not_after: i64,
-    /// The certificate itself.
     pub der: Vec<u8>,
 }
 
 impl ClientCertificate {
-    /// Parses a certificate.
+    /// Parses a DER-encoded certificate.
     ///
     /// # Errors
-    /// [`crypto::CryptoError::Certificate`] if it cannot be parsed.
+    /// Returns [`crypto::CryptoError::Certificate`] if the certificate cannot be parsed.
     pub fn from_der(der: &[u8]) -> crypto::Result<Self> {
         let certificate = Certificate::from_der(der)?;
         Ok(Self {
@@ -183,16 +183,17 @@ impl ClientCertificate {
     }
 }
 
-// Resumption.
+// Session resumption.
 
-/// Sessions of TLS 1.3 that clients may resume.
+/// Stores the TLS 1.3 sessions that clients may resume.
 ///
-/// A client that resumes a session signs nothing: it knows a secret from the handshake in which its key was proven.
-/// That proof must not be extended indefinitely from session to session, so it ends with the period: a session that is
-/// resumed shortly before the end gets its new ticket within the time of a handshake, when nothing is stored.
+/// A resuming client signs nothing. It only shows that it knows a secret from the handshake in which it proved its key.
+/// That proof must not be extended indefinitely from one session to the next, so it expires at the end of the period. A
+/// session that resumes just before the end receives its new ticket within the duration of a handshake, which falls
+/// into the pause when no sessions are stored.
 ///
-/// Sessions are in memory only. Each ticket is valid once, on the interface and in the process that issued it, and
-/// there is no ticket key that could be stolen. TLS 1.2 sessions are not resumed.
+/// Sessions exist only in memory. Each ticket is valid once, and only on the interface and in the process that issued
+/// it. There is no ticket key that could be stolen. TLS 1.2 sessions are never resumed.
 struct Sessions {
     began: Instant,
     kept: Mutex<Kept>,
@@ -279,7 +280,7 @@ impl StoresServerSessions for Sessions {
         self.keep(self.began.elapsed(), key, value)
     }
 
-    /// Only used by TLS 1.2.
+    /// Always returns `None`, because only TLS 1.2 resumption calls this method.
     fn get(&self, _: &[u8]) -> Option<Vec<u8>> {
         None
     }
@@ -288,7 +289,7 @@ impl StoresServerSessions for Sessions {
         self.with(self.began.elapsed(), |kept| kept.take(key))
     }
 
-    /// Only used by TLS 1.2, before it offers resumption.
+    /// Returns `false`, so that TLS 1.2, the only caller, does not offer resumption.
     fn can_cache(&self) -> bool {
         false
     }
@@ -347,8 +348,8 @@ mod tests {
             assert!(sessions.keep(last, ticket(number), vec![7]));
         }
         assert!(take(&sessions, last, 0).is_some());
-        // The session that was resumed last gets its next ticket after the end of the period, and that ticket is
-        // invalid.
+        // A session resumed at the last moment receives its next ticket after the period has ended, and that ticket
+        // must be invalid.
         for late in [PERIOD, PERIOD + PAUSE - Duration::from_secs(1)] {
             assert_eq!(take(&sessions, late, 1), None);
             assert!(!sessions.keep(late, ticket(3), vec![7]));

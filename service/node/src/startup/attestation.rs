@@ -1,7 +1,7 @@
-//! Attestation of a node on SEV-SNP: its key, and a report of the processor that binds it.
+//! Attestation for an SEV-SNP node: the node key, and a CPU-signed report that binds the key.
 //!
-//! The evidence is obtained and verified before anything is written; a protected node does not start without it. The
-//! `virtual` platform has no evidence.
+//! The evidence is obtained and verified before anything is written, and a TEE node does not start without it. The
+//! virtual platform has no evidence.
 
 use std::{
     path::{Path, PathBuf},
@@ -32,33 +32,34 @@ use crate::{
     keys::keystore::{Keystore, KeystoreError, WrappingKey},
 };
 
-/// The device of a guest kernel, with or without [`KernelReports::DEFAULT_DIRECTORY`].
+/// The SEV guest device, which exists in a guest whether or not the kernel provides
+/// [`KernelReports::DEFAULT_DIRECTORY`].
 const DEVICE: &str = "/dev/sev-guest";
 
-/// Timeout of a request for certificates.
+/// Timeout for fetching the VCEK certificate chain.
 const CERTIFICATES_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The attested key of a node on SEV-SNP.
+/// An SEV-SNP node's key, together with the evidence that attests it.
 pub(crate) struct Attested {
     node_key: SigningKey,
-    /// The evidence that binds the key, as it is recorded in the ledger.
+    /// The evidence that binds the key, in the form recorded in the ledger.
     pub(crate) quote: Quote,
-    /// The nonce that the evidence binds as well.
+    /// The nonce that the evidence also binds, if any.
     pub(crate) nonce: Option<[u8; 32]>,
-    /// The join policy: the claims of this node.
+    /// A join policy that accepts exactly this node's claims.
     pub(crate) join_policy: JoinPolicy,
-    /// Encrypts the sealing key of the keystore. Without it, the keystore is of use to this process only.
+    /// The key that encrypts the keystore's sealing key. Without it, only this process can use the keystore.
     pub(crate) wrapping_key: Option<WrappingKey>,
 }
 
 impl Attested {
-    /// Returns the key that the evidence binds.
+    /// Returns a copy of the key that the evidence binds.
     pub(crate) fn node_key(&self) -> Result<SigningKey> {
         Ok(SigningKey::from_pkcs8_der(&self.node_key.to_pkcs8_der()?)?)
     }
 }
 
-/// Says what protects the node, and from whom.
+/// Logs a warning if the node lacks TEE protection, because it is a test build or runs on the virtual platform.
 pub(crate) fn announce(guest: Option<&Guest>) {
     if snp::ACCEPTS_SIMULATED_PROCESSOR {
         tracing::warn!(
@@ -74,10 +75,10 @@ pub(crate) fn announce(guest: Option<&Guest>) {
     }
 }
 
-/// Opens the keystore of an earlier start on this machine.
+/// Opens the keystore that a previous start left on this machine.
 ///
 /// # Errors
-/// [`KeystoreError::NoKey`] if the sealing key was only in the memory of that start.
+/// Returns [`KeystoreError::NoKey`] if the sealing key existed only in the previous process's memory.
 pub(crate) fn open_keystore(
     guest: Option<&Guest>,
     disk: &Arc<dyn Disk>,
@@ -87,7 +88,7 @@ pub(crate) fn open_keystore(
     let directory = directory.to_owned();
     match guest {
         None => Keystore::open(disk, directory),
-        // A sealing key in the clear could be one that the host has put there.
+        // Never use a plaintext sealing key in a TEE, because the host could have planted it.
         Some(guest) => match &guest.processor {
             Some(processor) => Keystore::unseal(disk, directory, &**processor),
             None => Err(KeystoreError::NoKey { file: directory }),
@@ -96,11 +97,11 @@ pub(crate) fn open_keystore(
 }
 
 impl Guest {
-    /// Obtains evidence that binds a stored key, or a new one. It also binds the nonce of a service that the node joins, if the
-    /// source can do that.
+    /// Obtains evidence that binds the `stored` key, or a new key if there is none. If the evidence source supports
+    /// nonces, the evidence also binds `nonce`, which comes from the service that the node is joining.
     ///
     /// # Errors
-    /// [`NodeError::Evidence`] if the evidence is missing, or does not prove the key and a protected machine.
+    /// Returns [`NodeError::Evidence`] if no evidence is available, or if it does not prove both the key and a TEE.
     pub(crate) async fn attest(
         &self,
         config: &Config,
@@ -114,7 +115,7 @@ impl Guest {
         }
         let (node_key, bound) = self.key(stored, config.node_certificate.curve)?;
         let (document, nonce) = match self.source.evidence(&bound, nonce).await {
-            // The published key of recorded evidence must not join a service.
+            // Do not retry without a nonce for recorded evidence, because its published key must never join a service.
             Err(EvidenceError::NoNonce { .. }) if !self.is_canned() => (self.source.evidence(&bound, None).await, None),
             found => (found, nonce),
         };
@@ -147,7 +148,7 @@ impl Guest {
         })
     }
 
-    /// Derives the key that encrypts the sealing key, for the committed firmware.
+    /// Derives the key that encrypts the sealing key, for the committed firmware version.
     fn wrapping_key(&self, proven: &snp::Verified) -> Option<WrappingKey> {
         const CONSEQUENCE: &str =
             "this node's keys exist only in memory. If all nodes stop, the members must recover the service";
@@ -155,7 +156,7 @@ impl Guest {
             tracing::info!("{CONSEQUENCE}");
             return None;
         };
-        // The firmware would derive from this key, and not from that of the chip.
+        // With a VLEK, the firmware would derive from that shared key instead of the chip's own key.
         if proven.chain.key() == ChipKey::Vlek {
             tracing::warn!(
                 "the cloud provider has loaded an endorsement key that is shared with other machines (VLEK), so \
@@ -203,9 +204,9 @@ fn note(proven: &Proven, key: &PublicKey) {
     );
 }
 
-// Claims and policy.
+// Claims and join policy.
 
-/// Returns the claims that the join policy judges; `None` for evidence without a processor's report.
+/// Extracts the claims that the join policy evaluates. Returns `None` if the evidence contains no SEV-SNP report.
 pub(crate) fn claims(proven: &Proven) -> Option<Claims> {
     let snp = proven.snp.as_ref()?;
     let endorsement = proven.uvm.as_ref();
@@ -224,14 +225,14 @@ pub(crate) fn claims(proven: &Proven) -> Option<Claims> {
     })
 }
 
-/// Rows of the join policy: table, key, value.
+/// A join policy, as a list of (table, key, value) entries.
 pub(crate) type JoinPolicy = Vec<(&'static str, Vec<u8>, Vec<u8>)>;
 
-/// Returns the policy that accepts exactly the claims of this node, as CCF does for the first node. `security` is the
-/// text whose digest is the host data; `None` if it is unknown.
+/// Returns a join policy that accepts exactly this node's claims, as CCF does for the first node. `security` is the
+/// security policy whose digest is the host data, or `None` if it is unknown.
 ///
 /// # Errors
-/// [`NodeError::Evidence`] if the host data is the digest of another text.
+/// Returns [`NodeError::Evidence`] if the host data is not the digest of `security`.
 fn join_policy(proven: &Proven, security: Option<String>) -> Result<JoinPolicy> {
     let Some(snp) = &proven.snp else {
         return Ok(JoinPolicy::new());
@@ -266,13 +267,14 @@ fn join_policy(proven: &Proven, security: Option<String>) -> Result<JoinPolicy> 
     Ok(policy)
 }
 
-/// The processor model and the minimum TCB version; `None` for reports before version 3, which do not name the model.
+/// Returns the CPU model and its minimum TCB version. Returns `None` for reports older than version 3, which do not
+/// include the model.
 fn minimum(snp: &snp::Verified) -> Option<(String, Value)> {
     let cpuid = snp.report.cpuid_eax()?;
     Some((format!("{cpuid:08x}"), versions(snp.tcb())))
 }
 
-/// The JSON of CCF, with sorted members.
+/// Formats a TCB version in CCF's JSON form, with the fields in sorted order.
 fn versions(tcb: Tcb) -> Value {
     let mut versions = Map::from_iter([("boot_loader".to_owned(), Value::from(tcb.boot_loader()))]);
     versions.extend(tcb.fmc().map(|fmc| ("fmc".to_owned(), fmc.into())));
@@ -283,21 +285,22 @@ fn versions(tcb: Tcb) -> Value {
     versions.into()
 }
 
-// The machine and its settings.
+// The SEV-SNP guest and its settings.
 
-/// The guest of SEV-SNP that this node runs in.
+/// The SEV-SNP guest in which this node runs.
 #[derive(Clone)]
 pub(crate) struct Guest {
-    /// The source of its evidence.
+    /// The source of the guest's attestation evidence.
     pub(super) source: Arc<dyn Source>,
-    /// Derives the keys that seal its files; `None` if the evidence is from an agent or a file.
+    /// Derives the keys that seal the node's files. `None` if the evidence comes from an agent or a file.
     pub(super) processor: Option<Arc<dyn DerivedKeys>>,
-    /// The key that recorded evidence binds, with the PEM whose digest it binds.
+    /// For recorded evidence, the published key and the PEM encoding whose digest the evidence binds.
     pub(super) given: Option<Arc<(SigningKey, Vec<u8>)>>,
 }
 
 impl Guest {
-    /// Selects the configured source, or else the kernel of a guest of SEV-SNP; `None` on other machines.
+    /// Selects the evidence source: the configured source if there is one, and otherwise the SEV-SNP guest kernel.
+    /// Returns `None` on any other machine.
     pub(crate) fn find(config: &Attestation) -> Result<Option<Self>> {
         if let Some(file) = &config.insecure_evidence_file {
             return Self::canned(file).map(Some);
@@ -344,13 +347,13 @@ impl Guest {
         })
     }
 
-    /// Returns whether the private key is published.
+    /// Returns whether this guest uses recorded evidence, whose private key is published.
     fn is_canned(&self) -> bool {
         self.given.is_some()
     }
 
-    /// Returns the key of the node, `stored` or a new one, and the bytes whose digest the evidence binds. These are its
-    /// SubjectPublicKeyInfo, whose digest is also the node's id (CCF), except for recorded evidence.
+    /// Returns the node key (`stored`, or a new key) and the bytes whose digest the evidence binds. Except for recorded
+    /// evidence, those bytes are the key's SubjectPublicKeyInfo, whose digest is also the node ID, as in CCF.
     fn key(&self, stored: Option<&SigningKey>, curve: Curve) -> Result<(SigningKey, Vec<u8>)> {
         let copy = |key: &SigningKey| SigningKey::from_pkcs8_der(&key.to_pkcs8_der()?);
         if let Some((key, bound)) = self.given.as_deref() {
@@ -362,7 +365,8 @@ impl Guest {
     }
 }
 
-/// Refuses settings that only a protected node can use, since they express that protection is expected.
+/// Rejects settings that only a TEE node can use, because their presence shows that the operator expects TEE
+/// protection.
 fn check_unprotected(config: &Attestation) -> Result {
     let files = [
         ("snp_security_policy_file", &config.snp_security_policy_file),
@@ -379,8 +383,8 @@ fn check_unprotected(config: &Attestation) -> Result {
     )))
 }
 
-/// Returns the servers for the processor's certificate chain, which are asked if the host's chain does not fit the
-/// report.
+/// Returns the servers from which to fetch the VCEK certificate chain if the chain supplied by the host does not match
+/// the report.
 pub(crate) fn certificates(config: &Attestation) -> Result<Certificates> {
     let server = |server: &EndorsementsServer| {
         let address = server.url.as_deref().map(expanded).transpose()?;
@@ -409,7 +413,7 @@ pub(crate) fn certificates(config: &Attestation) -> Result<Certificates> {
     }
 }
 
-/// Returns the configured service for Intel's collateral, which nodes fetch for pods on Intel TDX.
+/// Returns the configured Intel collateral service, from which nodes fetch collateral for pods on Intel TDX.
 pub(crate) fn collateral(config: &Attestation) -> Result<Option<IntelService>> {
     let Some(url) = &config.tdx_collateral_url else {
         return Ok(None);
@@ -424,7 +428,7 @@ pub(crate) fn collateral(config: &Attestation) -> Result<Option<IntelService>> {
     IntelService::at(&url).map(Some).map_err(NodeError::evidence)
 }
 
-/// Reads the configured endorsement of the utility VM.
+/// Reads the configured utility VM (UVM) endorsements.
 fn uvm_endorsements(config: &Attestation) -> Result<Option<Vec<u8>>> {
     decoded("snp_uvm_endorsements_file", config.snp_uvm_endorsements_file.as_deref())
 }
@@ -436,7 +440,7 @@ fn security_policy(config: &Attestation) -> Result<Option<String>> {
     text.map_err(|_| NodeError::evidence("attestation.snp_security_policy_file must contain base64-encoded UTF-8 text"))
 }
 
-/// Reads a base64 file, the format in which Azure provides them to containers.
+/// Reads and decodes a base64 file, which is the format in which Azure provides attestation files to containers.
 fn decoded(setting: &str, file: Option<&Path>) -> Result<Option<Vec<u8>>> {
     let Some(file) = file else { return Ok(None) };
     let setting = format!("attestation.{setting}");
@@ -450,7 +454,7 @@ fn decoded(setting: &str, file: Option<&Path>) -> Result<Option<Vec<u8>>> {
     })
 }
 
-/// Expands a leading environment variable, as in `$UVM_SECURITY_CONTEXT_DIR/host-amd-cert-base64` (CCF).
+/// Expands a leading environment variable as CCF does, for example in `$UVM_SECURITY_CONTEXT_DIR/host-amd-cert-base64`.
 fn expanded(text: &str) -> Result<String> {
     let Some(rest) = text.strip_prefix('$') else {
         return Ok(text.to_owned());

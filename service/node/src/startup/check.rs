@@ -1,4 +1,4 @@
-//! Checks a configuration as a start does, without changing anything.
+//! Runs the startup checks on a configuration without changing anything.
 
 use std::sync::Arc;
 
@@ -23,24 +23,24 @@ use crate::{
     keys::keystore::Keystore,
 };
 
-/// Effect of a start with a checked configuration.
+/// The action that starting a node with the checked configuration would take.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StartEffect {
-    /// It creates a service.
+    /// The node would create a new service.
     Create,
-    /// It resumes the service in the configured directories. Their content was not read.
+    /// The node would resume the service in the configured directories. The check does not read their contents.
     Resume,
-    /// It recovers the service in the ledger directory. The ledger was not read.
+    /// The node would recover the service in the ledger directory. The check does not read the ledger.
     Recover,
-    /// It joins a service. No node was asked.
+    /// The node would join a service. The check does not contact any node.
     Join,
-    /// It returns to the other nodes of its service. None was asked.
+    /// The node would rejoin the other nodes of its service. The check does not contact them.
     Return,
 }
 
-/// Returns whether the directories are those of a node that has its keys, and belongs to a service in which other nodes vote. It goes on
-/// with them, whatever `command.type` is.
+/// Returns whether the configured directories belong to a node that has its keys and is part of a service with other
+/// voting nodes. Such a node rejoins its cluster regardless of `command.type`.
 #[must_use]
 pub fn returns_to_others(config: &Config) -> bool {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
@@ -62,8 +62,8 @@ pub fn returns_to_others(config: &Config) -> bool {
     role() == Some(MemberRole::OneOfSeveral)
 }
 
-/// Checks the configured files and directories. A new service is prepared and discarded, as a refused start does. Evidence of
-/// SEV-SNP is not requested.
+/// Checks the configured files and directories. For a new service, the genesis is prepared and then discarded, as in a
+/// rejected start. No SEV-SNP evidence is requested.
 pub(crate) fn check(
     disk: &Arc<dyn Disk>,
     config: &Arc<Config>,
@@ -115,9 +115,9 @@ pub(crate) fn check(
     }
 }
 
-// The check of a new service's constitution.
+// Validation of a new service's constitution.
 
-/// Checks that a constitution can be loaded and exports the functions that governance calls (D3).
+/// Checks that a constitution loads and exports the functions that governance calls (D3).
 pub(crate) fn check_new_constitution(engine: &dyn Engine, constitution: &str, mut budget: Budget) -> Result {
     let checked = check_constitution(engine, "founding", constitution, &mut budget);
     checked.map_err(|why| NodeError::Constitution { why: why.to_string() })

@@ -1,4 +1,4 @@
-//! Creates a service: its keys and its first transaction, the genesis.
+//! Creates a new service: its keys and its first transaction, the genesis.
 
 use std::{fs::File, io::Read, path::Path};
 
@@ -26,10 +26,10 @@ use crate::{
     server::tls,
 };
 
-/// Maximum size of a file with certificates or keys, in bytes.
+/// Maximum size in bytes of a file that contains certificates or keys.
 const MAX_KEY_FILE_BYTES: u64 = 1 << 20;
 
-/// Prepares a new service. `genesis` is `None` if the stored keys are those of an interrupted start.
+/// Prepares a new service. `genesis` is `None` if the stored keys were left by an interrupted start.
 pub(crate) fn prepare(
     plan: &Plan<'_>,
     command: &Start,
@@ -40,8 +40,9 @@ pub(crate) fn prepare(
     let is_stored = genesis.is_some();
     let (identity, genesis) = match genesis {
         Some(genesis) => (stored, genesis),
-        // The interrupted start may have created a service with these keys, on a disk that the host has replaced since.
-        // Only the key of the raft log is kept, since that start may have begun the log.
+        // Generate new keys, because the interrupted start may have created a service with the stored keys on a disk
+        // that the host has since replaced. Keep only the Raft log's MAC key, because that start may have begun writing
+        // the log.
         None => {
             let (identity, genesis) = new_service(plan, command)?;
             (
@@ -80,7 +81,7 @@ fn resume_mode(plan: &Plan<'_>, command: &Start) -> ResumeMode {
     command.resume.unwrap_or_else(|| plan.default_resume_mode())
 }
 
-/// Generates the keys of a new service, and checks that it can be created.
+/// Generates the keys for a new service, and checks that the service can be created.
 pub(crate) fn new_service(plan: &Plan<'_>, command: &Start) -> Result<(Identity, Genesis)> {
     let identity = identity(plan.config, command, plan.node_key()?, &plan.names, plan.now)?;
     let node = plan.describe(&identity, resume_mode(plan, command), String::new(), TxId::default());
@@ -89,8 +90,8 @@ pub(crate) fn new_service(plan: &Plan<'_>, command: &Start) -> Result<(Identity,
     Ok((identity, genesis))
 }
 
-/// Generates the keys and certificates of a new service and its first node, whose key is given. `names` are the node's
-/// subject alternative names.
+/// Generates a new service's key and certificate, and issues certificates for its first node, which uses `node_key`.
+/// `names` lists the node's subject alternative names.
 pub(crate) fn identity(
     config: &Config,
     command: &Start,
@@ -107,7 +108,7 @@ pub(crate) fn identity(
     certify_node(config, (service_key, service_certificate), node_key, names, now)
 }
 
-/// Issues the certificates of the first node of a service, whose key and certificate are given.
+/// Issues the certificates for a service's first node, using the given service key and certificate.
 pub(crate) fn certify_node(
     config: &Config,
     (service_key, service_certificate): (SigningKey, Certificate),
@@ -139,12 +140,12 @@ pub(crate) fn certify_node(
     })
 }
 
-/// The content of the first transaction of a new service. The configured files are read once, so that the service is
-/// created with the content that was checked, even if a file changes in between.
+/// The content of a new service's first transaction. The configured files are read only once, so the service is created
+/// from the content that was checked even if a file changes in the meantime.
 pub(crate) struct Genesis(Box<GenesisInput>);
 
 impl Genesis {
-    /// Reads the configured files, and checks that a service can be created from them. `names` are the node's subject
+    /// Reads the configured files and checks that a service can be created from them. `names` lists the node's subject
     /// alternative names.
     pub(crate) fn read(
         config: &Config,
@@ -187,12 +188,11 @@ impl Genesis {
         Ok(Self(Box::new(input)))
     }
 
-    /// The text of the constitution.
     pub(crate) fn constitution(&self) -> &str {
         &self.0.constitution
     }
 
-    /// Builds the transaction. `build_digest` is the SHA-256 of the running binary.
+    /// Builds the genesis transaction. `build_digest` is the SHA-256 hash of the running binary.
     pub(crate) fn transaction(mut self, tx_id: TxId, build_digest: &str) -> Result<Tx> {
         self.0.tx_id = tx_id;
         build_digest.clone_into(&mut self.0.application.build_digest);
@@ -207,13 +207,13 @@ impl Genesis {
     }
 }
 
-/// Reads the configured data of the service.
+/// Reads the service data from `service_data_json_file`, if configured.
 pub(crate) fn service_data(config: &Config) -> Result<Option<Value>> {
     let file = config.service_data_json_file.as_deref();
     file.map(|file| public_json("service_data_json_file", file)).transpose()
 }
 
-/// Reads the configured constitution, or returns the shipped one.
+/// Reads the configured constitution files, or returns the built-in constitution if there are none.
 fn constitution(command: &Start) -> Result<String> {
     if command.constitution_files.is_empty() {
         return Ok(sandbox::DEFAULT_CONSTITUTION.to_owned());
@@ -223,10 +223,10 @@ fn constitution(command: &Start) -> Result<String> {
     files.map(|(index, file)| public_text(&setting(index), file)).collect()
 }
 
-// The files of the initial members. Their content is stored in the ledger, so only public parts are taken from them, and
-// members who could never authenticate are refused.
+// Reading of the initial members' files. Their content is stored in the ledger, so only the public parts are used.
+// Members who could never authenticate are rejected.
 
-/// Reads the files of a member. The index is that in the configuration.
+/// Reads an initial member's files. `index` is the member's position in `command.start.members`.
 fn read_member((index, member): (usize, &Member)) -> Result<GenesisMember> {
     let setting = |name| format!("command.start.members[{index}].{name}");
     let key = |file| from_file(&setting("encryption_public_key_file"), file, KeyFile::encryption_key);
@@ -243,13 +243,13 @@ fn read_member((index, member): (usize, &Member)) -> Result<GenesisMember> {
     })
 }
 
-/// Reads JSON that will be public.
+/// Reads a JSON file that will be stored publicly in the ledger, rejecting it if it contains a private key.
 fn public_json(setting: &str, file: &Path) -> Result<Value> {
     let value = kept_json(setting, file)?;
     check_public(setting, file, ExposedKey::find_in_json(&value)).map(|()| value)
 }
 
-/// Reads text that will be public.
+/// Reads a text file that will be stored publicly in the ledger, rejecting it if it contains a private key.
 fn public_text(setting: &str, file: &Path) -> Result<String> {
     let text = text(setting, file)?;
     check_public(setting, file, ExposedKey::find(text.as_bytes())).map(|()| text)

@@ -1,4 +1,4 @@
-//! The directories of a node: access checks, creation, and unrelated files in them.
+//! Checks access to a node's directories, creates them, and reports unrelated files in them.
 
 use std::{
     io::ErrorKind,
@@ -26,7 +26,7 @@ use crate::{
     startup::files,
 };
 
-/// Maximum number of file names in a log line.
+/// Maximum number of file names listed in one log line.
 const MAX_LOGGED_NAMES: usize = 10;
 
 /// Checks that this process can write to the configured directories.
@@ -34,7 +34,8 @@ pub(crate) fn check(disk: &dyn Disk, config: &Config) -> Result {
     for (setting, directory) in settings(config) {
         let existing = existing(disk, directory).map_err(|why| refused(setting, directory, directory, &why))?;
         let checked = if existing == directory && setting == "snapshots.directory" {
-            // A node runs without new snapshots and counts the failures, so read access is enough for a start.
+            // Read access to the snapshot directory is enough to start. A node that cannot write snapshots keeps
+            // running and counts the failures.
             disk.list(&existing).map(drop)
         } else {
             disk.check_access(&existing)
@@ -49,7 +50,8 @@ pub(crate) fn check(disk: &dyn Disk, config: &Config) -> Result {
     Ok(())
 }
 
-/// Returns a file of this node that the process may not read. One start by another user, for example as root, leaves such files.
+/// Finds a file in `directory` that belongs to this node but that the process cannot read. Starting the node once as
+/// another user, such as root, leaves such files.
 fn unreadable(directory: &Path, strays: fn(&[&str]) -> Vec<String>) -> Option<PathBuf> {
     let entries = std::fs::read_dir(directory).ok()?;
     let names: Vec<String> = entries
@@ -76,7 +78,8 @@ fn unreadable(directory: &Path, strays: fn(&[&str]) -> Vec<String>) -> Option<Pa
     .next()
 }
 
-/// Describes whose an unreadable file is, with the command that gives all files back to this user.
+/// Returns an error message that says who owns an unreadable file, and gives the command that restores this user's
+/// access.
 fn foreign(file: &Path, config: &Config) -> String {
     let user = geteuid().as_raw();
     let owner = std::fs::metadata(file).map_or(user, |found| found.uid());
@@ -107,7 +110,7 @@ fn settings(config: &Config) -> [(&'static str, &Path); 3] {
     ]
 }
 
-/// Returns the directory itself, or its lowest existing ancestor.
+/// Returns `directory` if it exists, and otherwise its closest existing ancestor.
 fn existing(disk: &dyn Disk, directory: &Path) -> Result<PathBuf, DiskError> {
     for path in directory.ancestors().filter(|path| !path.as_os_str().is_empty()) {
         if disk.exists(path)? {
@@ -117,7 +120,7 @@ fn existing(disk: &dyn Disk, directory: &Path) -> Result<PathBuf, DiskError> {
     Ok(".".into())
 }
 
-/// Describes why a directory cannot be used, with the command that allows it.
+/// Builds the error for a directory that cannot be used, including advice on how to fix it.
 fn refused(setting: &str, directory: &Path, existing: &Path, why: &DiskError) -> NodeError {
     let DiskError::Io { source, .. } = why else {
         return files::failed(setting, directory, why);
@@ -162,7 +165,7 @@ fn permission(directory: &Path, existing: &Path) -> String {
     }
 }
 
-/// Logs files in the directories that do not belong to the node. They are ignored.
+/// Logs any files in the node's directories that do not belong to the node. Such files are otherwise ignored.
 pub(crate) fn log_strays(disk: &dyn Disk, config: &Config) {
     let [ledger, state, snapshots] = settings(config).map(|(_, directory)| directory);
     let found = [
@@ -217,7 +220,7 @@ fn in_snapshots(names: &[&str]) -> Vec<String> {
         .collect()
 }
 
-/// Returns whether a directory has ledger files, including renamed ones.
+/// Returns whether `directory` contains ledger chunk files, including renamed chunks.
 pub(crate) fn has_ledger(disk: &dyn Disk, directory: &Path) -> Result<bool, DiskError> {
     let names = if disk.exists(directory)? {
         disk.list(directory)?
@@ -231,8 +234,8 @@ pub(crate) fn has_ledger(disk: &dyn Disk, directory: &Path) -> Result<bool, Disk
         .any(|name| ChunkName::is_chunk(name) && !strays.contains(name)))
 }
 
-/// Creates a directory for this node only, and those above it. Its name is synced even if it exists: the start that
-/// created it may have ended before the sync.
+/// Creates a directory that only this node can access, and any missing parents. The directory entry is synced even if
+/// it already exists, because the start that created it may have stopped before syncing.
 pub(crate) fn create_private(disk: &dyn Disk, path: &Path) -> Result {
     create_parents(disk, path)?;
     if !disk.exists(path)? {
@@ -241,8 +244,8 @@ pub(crate) fn create_private(disk: &dyn Disk, path: &Path) -> Result {
     Ok(disk.sync_dir(parent(path), "name of the state directory")?)
 }
 
-/// Creates the missing directories above a path. The lowest existing one is synced too, since an earlier start may have
-/// created it without a sync.
+/// Creates the missing parent directories of `path`. The closest existing parent is synced too, because a previous
+/// start may have created it without syncing.
 pub(crate) fn create_parents(disk: &dyn Disk, path: &Path) -> Result {
     let path = parent(path);
     if !disk.exists(path)? {
@@ -251,7 +254,8 @@ pub(crate) fn create_parents(disk: &dyn Disk, path: &Path) -> Result {
             .map_err(|why| files::failed("ledger.directory, node_state.directory, snapshots.directory", path, why))?;
     }
     match disk.sync_dir(parent(path), "name of a directory above the ledger") {
-        // An earlier start cannot have created anything in a directory that this process may not read.
+        // Ignore the failure, because a previous start cannot have created anything in a directory that this process
+        // cannot read.
         Err(DiskError::SyncFailed { source, .. }) if source.kind() == ErrorKind::PermissionDenied => Ok(()),
         synced => Ok(synced?),
     }

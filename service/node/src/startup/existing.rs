@@ -1,5 +1,5 @@
-//! Traces of an earlier service. If there are any, a new service is created only on request: otherwise a node that
-//! starts in another directory, or without its volume, would replace the old service with an empty one.
+//! Detects traces of a previous service. If there are any, a new service is created only on explicit request. Otherwise
+//! a node that starts in the wrong directory, or without its volume, would replace the old service with an empty one.
 
 use std::{
     collections::BTreeSet,
@@ -18,7 +18,8 @@ use crate::{
     keys::keystore::Keystore,
 };
 
-/// Checks that relative paths lead to the service of this configuration, if it exists. `here` is the working directory.
+/// Checks that the configuration's relative paths resolve to its existing service, if there is one. `here` is the
+/// working directory.
 pub(crate) fn check_working_directory(disk: &dyn Disk, config: &Config, here: &Path) -> Result {
     let Some(file) = config.file.as_deref().filter(|_| !config.new_service) else {
         return Ok(());
@@ -50,7 +51,8 @@ pub(crate) fn check_working_directory(disk: &dyn Disk, config: &Config, here: &P
     Ok(())
 }
 
-/// Returns the path of a file as seen from a directory.
+/// Returns a path to `file` that is valid from `folder`: just the file name if possible, and otherwise an absolute
+/// path.
 fn from(folder: &Path, file: &Path) -> PathBuf {
     let name = file.file_name().map_or_else(|| file.to_owned(), PathBuf::from);
     if folder.join(&name).canonicalize().ok() == file.canonicalize().ok() {
@@ -60,8 +62,8 @@ fn from(folder: &Path, file: &Path) -> PathBuf {
     }
 }
 
-/// Refuses to create a service over the files of an earlier one: a ledger without its keys, or keys of the ledger
-/// without those of the service. Weaker traces can be overridden with `--new-service`.
+/// Refuses to create a service on top of a previous service's files, such as a ledger without its keys, or ledger
+/// secrets without the service keys. Weaker traces can be overridden with `--new-service`.
 pub(crate) fn refuse_leftovers(disk: &dyn Disk, config: &Config) -> Result {
     let state = &config.state_directory;
     if Keystore::exists(disk, state)? {
@@ -100,7 +102,7 @@ pub(crate) fn refuse_leftovers(disk: &dyn Disk, config: &Config) -> Result {
     }
 }
 
-/// Finds a snapshot that a start would load, which only works with the keys of its service.
+/// Finds a snapshot that startup would load. A snapshot can only be used with the keys of the service that wrote it.
 fn snapshot(disk: &dyn Disk, config: &Config) -> Option<PathBuf> {
     let snapshots = &config.snapshots;
     let is_complete = |name: &String| name.parse::<SnapshotName>().is_ok_and(|name| name.committed);
@@ -113,8 +115,8 @@ fn snapshot(disk: &dyn Disk, config: &Config) -> Option<PathBuf> {
         })
 }
 
-/// Finds the service certificate that an earlier node has written, in the working directory or beside the
-/// configuration. An empty file is ignored: it is often created as a mount point for a container.
+/// Finds a service certificate written by a previous node, in the working directory or next to the configuration file.
+/// An empty file is ignored, because it is often created as a mount point for a container.
 fn certificate(config: &Config) -> Option<PathBuf> {
     let file = &config.command.service_certificate_file;
     let folder = config.file.as_deref().and_then(Path::parent);
@@ -123,17 +125,21 @@ fn certificate(config: &Config) -> Option<PathBuf> {
     files.into_iter().flatten().find(is_certificate)
 }
 
-/// Returns the command that creates a new service anyway.
+/// Returns the command line that forces the creation of a new service.
 fn anew(config: &Config) -> String {
     let file = config.file.as_deref().unwrap_or(Path::new("node.json"));
     format!("cgs node --config {} --new-service", shell_path(file))
 }
 
-// Directories other than the working directory where the service of a configuration may be.
+// Search for a configuration's service outside the working directory.
 
-/// Returns the candidates: the directory of the configuration file, which may be a link; and directories of absolute
-/// paths in the configuration, if the ledger there was created with the addresses of this configuration. Returns none
-/// for a process that runs beside its configuration.
+/// Returns the directories, other than the working directory, that may hold this configuration's service:
+///
+/// - the directory of the configuration file, both as given and with symbolic links resolved
+/// - the directories of absolute paths in the configuration, if the ledger there was created with this configuration's
+///   addresses
+///
+/// Returns no directories if the process runs in the configuration file's directory.
 fn other_directories(config: &Config, file: &Path, here: &Path) -> Vec<PathBuf> {
     let here_itself = here.canonicalize().ok();
     let file = here.join(file);
@@ -153,7 +159,7 @@ fn other_directories(config: &Config, file: &Path, here: &Path) -> Vec<PathBuf> 
     folders
 }
 
-/// Returns the directories of the absolute file names in the configuration.
+/// Returns the directories of the files that the configuration specifies by absolute path.
 fn of_named_files(config: &Config) -> BTreeSet<PathBuf> {
     let CommandKind::Start(start) = &config.command.kind else {
         return BTreeSet::new();
@@ -183,8 +189,8 @@ fn of_named_files(config: &Config) -> BTreeSet<PathBuf> {
         .collect()
 }
 
-/// Returns whether a ledger was created by a node with the addresses of this configuration. Other services may have
-/// been created with the same member files.
+/// Returns whether the ledger in `directory` was created by a node with this configuration's addresses. This
+/// distinguishes it from other services created with the same member files.
 fn is_at_same_address(config: &Config, directory: &Path) -> Result<bool, LedgerError> {
     let Some(first) = files::chunks(directory, Selection::default())?.into_iter().next() else {
         return Ok(false);

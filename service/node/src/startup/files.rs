@@ -1,4 +1,4 @@
-//! Files that the configuration names. Errors name the setting.
+//! Reads and writes the files specified in the configuration. Errors identify the setting.
 
 use std::{
     io::{self, ErrorKind},
@@ -19,12 +19,12 @@ use crate::{
     keys::keystore::Identity,
 };
 
-/// Reads a text file.
+/// Reads the text file that `setting` specifies.
 pub(crate) fn text(setting: &str, file: &Path) -> Result<String> {
     read_text(file).map_err(|why| failed(setting, file, why))
 }
 
-/// The error for a file.
+/// Builds the error for the file that `setting` specifies.
 pub(crate) fn failed(setting: &str, file: &Path, why: impl ToString) -> NodeError {
     NodeError::File {
         setting: setting.to_owned(),
@@ -33,7 +33,7 @@ pub(crate) fn failed(setting: &str, file: &Path, why: impl ToString) -> NodeErro
     }
 }
 
-/// Reads the signed statement about the host data of a node that joins, in base64.
+/// Reads the signed statement about a joining node's host data, if configured, and returns it in base64.
 pub(crate) fn statement(config: &Config) -> Result<Option<String>> {
     let CommandKind::Join(join) = &config.command.kind else {
         return Ok(None);
@@ -46,7 +46,7 @@ pub(crate) fn statement(config: &Config) -> Result<Option<String>> {
     Ok(Some(BASE64_STANDARD.encode(bytes)))
 }
 
-/// Refuses a file for the ledger if a private key was found in it.
+/// Rejects a file that is destined for the ledger if a private key was `found` in it.
 pub(crate) fn check_public(setting: &str, file: &Path, found: Option<ExposedKey>) -> Result {
     let refused = |key| {
         failed(
@@ -58,13 +58,13 @@ pub(crate) fn check_public(setting: &str, file: &Path, found: Option<ExposedKey>
     found.map_or(Ok(()), |key| Err(refused(key)))
 }
 
-/// Reads a JSON file.
+/// Reads the JSON file that `setting` specifies.
 pub(crate) fn json(setting: &str, file: &Path) -> Result<Value> {
     handler::from_unique_json(text(setting, file)?.as_bytes())
         .map_err(|why| failed(setting, file, format!("invalid JSON: {why}")))
 }
 
-/// Reads a JSON file that is stored in the ledger, where each number must keep its value.
+/// Reads a JSON file that will be stored in the ledger. Numbers that would not keep their exact value are rejected.
 pub(crate) fn kept_json(setting: &str, file: &Path) -> Result<Value> {
     handler::from_kept_json(text(setting, file)?.as_bytes()).map_err(|why| match why {
         NotKept::Json(why) => failed(setting, file, format!("invalid JSON: {why}")),
@@ -72,13 +72,13 @@ pub(crate) fn kept_json(setting: &str, file: &Path) -> Result<Value> {
     })
 }
 
-/// Replaces a file atomically for concurrent readers, or in place if the directory does not allow it. A file that has this
-/// content already is left alone, so a full disk does not matter to it.
+/// Replaces a file atomically, so that concurrent readers never see partial content, or in place if the directory does
+/// not allow that. A file that already has the content is left alone, so the call succeeds even on a full disk.
 pub(crate) fn replace(setting: &str, file: &Path, content: impl AsRef<[u8]>) -> Result {
-    // The target of a link is replaced, not the link.
+    // Replace the target of a symbolic link, not the link itself.
     let target = file.canonicalize().unwrap_or_else(|_| file.to_path_buf());
     if std::fs::metadata(&target).is_ok_and(|found| !found.is_file()) {
-        // A device or a pipe, such as `/dev/null`.
+        // Write directly to a device or pipe, such as `/dev/null`.
         return write(setting, file, content);
     }
     if std::fs::read(&target).is_ok_and(|present| present == content.as_ref()) {
@@ -90,8 +90,8 @@ pub(crate) fn replace(setting: &str, file: &Path, content: impl AsRef<[u8]>) -> 
     }
 }
 
-/// Returns whether an error is typical of a file that is mounted by itself into a container, or lies in a read-only
-/// directory.
+/// Returns whether an error indicates that the file cannot be replaced by renaming, because it is mounted individually
+/// into a container or is in a read-only directory.
 fn is_fixed(why: &io::Error) -> bool {
     matches!(
         why.kind(),
@@ -99,12 +99,13 @@ fn is_fixed(why: &io::Error) -> bool {
     )
 }
 
-/// Writes a file.
+/// Writes the file that `setting` specifies, in place.
 pub(crate) fn write(setting: &str, file: &Path, content: impl AsRef<[u8]>) -> Result {
     std::fs::write(file, content).map_err(|why| failed(setting, file, unwritten(file, &why)))
 }
 
-/// Describes why a file cannot be written, with the command that allows it.
+/// Returns a message that explains why a file cannot be written. For a permission error, the message includes the
+/// command that grants access.
 fn unwritten(file: &Path, why: &io::Error) -> String {
     if why.kind() != ErrorKind::PermissionDenied {
         return why.to_string();
@@ -119,8 +120,8 @@ fn unwritten(file: &Path, why: &io::Error) -> String {
     format!("{why}. This process runs as user {user}. To grant access, run `{command}` as root")
 }
 
-/// Writes the configured output files: certificates, process id and node-to-node address. Scripts wait for them, and read them as
-/// soon as they exist.
+/// Writes the configured output files: the certificates, the process ID and the node-to-node address. External scripts
+/// wait for these files and read them as soon as they exist.
 pub(crate) fn write_outputs(config: &Config, identity: &Identity) -> Result {
     let outputs = &config.output_files;
     write_service_certificate(config, &identity.service_certificate)?;
@@ -143,13 +144,14 @@ pub(crate) fn write_outputs(config: &Config, identity: &Identity) -> Result {
     Ok(())
 }
 
-/// Writes the certificate of the service where the configuration names it: programs and members take it from there. A node that
-/// joins has read it from there first, so its operator has pinned this key.
+/// Writes the service certificate to the configured file, from which members and other programs read it. A joining node
+/// has already read that file, so its operator has pinned the same key.
 pub(crate) fn write_service_certificate(config: &Config, service: &Certificate) -> Result {
     let file = &config.command.service_certificate_file;
     let written = replace("command.service_certificate_file", file, service.to_pem());
     match (&config.command.kind, written) {
-        // It may be mounted for reading only. The node needs its key alone, which stays.
+        // A joining node's file may be mounted read-only. That is harmless, because the node needs only the service's
+        // public key, which does not change.
         (CommandKind::Join(_), Err(why)) => {
             tracing::warn!(
                 %why,
@@ -161,7 +163,7 @@ pub(crate) fn write_service_certificate(config: &Config, service: &Certificate) 
     }
 }
 
-/// Returns the absolute form of a path, for messages whose reader does not know the working directory.
+/// Returns the absolute form of a path, for messages whose reader may not know the working directory.
 pub(crate) fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }
@@ -177,7 +179,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("service_cert.pem");
         fs::write(&file, "the certificate before").unwrap();
-        // This does not restrict root.
+        // Make the directory read-only. This has no effect if the test runs as root.
         fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o500)).unwrap();
         replace("command.service_certificate_file", &file, "another").unwrap();
         assert_eq!(fs::read(&file).unwrap(), b"another");

@@ -1,4 +1,4 @@
-//! Joins a running service: proves this node to it, waits until it is trusted, and gets the keys of the service.
+//! Joins a running service: attests this node, waits until it is trusted, and receives the service keys.
 
 mod client;
 mod member;
@@ -42,53 +42,53 @@ use protocol::{
     Peer,
 };
 
-/// Interval between log lines while nothing changes.
+/// Interval at which an unchanged status is logged again.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
-/// The nodes of the service, with their addresses.
+/// Path of the endpoint that lists the service's nodes and their addresses.
 const NODES_PATH: &str = "/node/network/nodes";
 
-/// A node that the service trusts.
+/// The result of being admitted to the service as a trusted node.
 pub(crate) struct Admission {
-    /// Its evidence on SEV-SNP.
+    /// The node's attested key and evidence, on SEV-SNP.
     pub(crate) attested: Option<Attested>,
     pub(crate) keys: Keys,
 }
 
-/// The keys of a node that the service trusts, and how it finds the ledger.
+/// The keys that a newly trusted node has received, and the information that it needs to fetch the ledger.
 pub(crate) struct Keys {
     pub(crate) identity: Identity,
     pub(crate) encryption_key: Arc<EncryptionKey>,
     pub(crate) secrets: LedgerSecrets,
     pub(crate) settings: ServiceSettings,
-    /// The other nodes.
+    /// The other nodes, from which the ledger can be fetched.
     pub(crate) peers: Vec<Peer>,
-    /// A committed transaction whose state names this node.
+    /// A committed transaction at which the state lists this node.
     pub(crate) since: TxId,
 }
 
-/// Settings of the service that a node needs before it has the ledger.
+/// The service settings that a joining node needs before it has the ledger.
 pub(crate) struct ServiceSettings {
     /// How the service resumes after a restart.
     pub(crate) resume: ResumeMode,
-    /// `iss` and `sub` of COSE ledger signatures.
+    /// The `iss` and `sub` claims of the ledger's COSE signatures.
     pub(crate) claims: CoseSignatures,
 }
 
-/// A node that asks to join.
+/// A node that is requesting to join a service.
 pub(crate) struct Applicant<'a> {
     config: &'a Config,
     command: &'a Join,
-    /// The certificate of the service, which the operator has pinned.
+    /// The service certificate that the operator has pinned.
     service: Certificate,
-    /// Whether the directories are those of an earlier node of this service.
+    /// Whether the directories belong to a previous node of the same service.
     is_replacement: bool,
     names: Vec<String>,
     guest: Option<Guest>,
-    /// Seconds since 1970.
+    /// The current Unix time in seconds.
     now: i64,
 }
 
-/// The node's new key, with its evidence and certificate.
+/// The key, evidence, certificate and request for one join attempt.
 struct Candidate {
     key: SigningKey,
     self_signed: Certificate,
@@ -98,10 +98,11 @@ struct Candidate {
 }
 
 impl<'a> Applicant<'a> {
-    /// Reads the configured files, and checks that the directories are empty, or those of an earlier node of this service.
+    /// Reads the configured files, and checks that the directories are either empty or belong to a previous node of the
+    /// same service.
     ///
     /// # Errors
-    /// [`NodeError::File`], [`NodeError::JoinOver`].
+    /// Returns [`NodeError::File`] or [`NodeError::JoinOver`].
     pub(crate) fn read(
         disk: &Arc<dyn Disk>,
         config: &'a Config,
@@ -125,11 +126,11 @@ impl<'a> Applicant<'a> {
         })
     }
 
-    /// Asks until the service trusts this node. Each request has a key and evidence of its own, since a nonce is valid once.
-    /// `living` is the address of a node that answers, if it is known.
+    /// Requests to join until the service trusts this node. Each request uses a fresh key and fresh evidence, because a
+    /// nonce is valid only once. `living` is the address of a node that is known to be responding, if any.
     ///
     /// # Errors
-    /// [`NodeError::Join`] if the service refuses the node.
+    /// Returns [`NodeError::Join`] if the service rejects the node.
     pub(crate) async fn join(&self, living: Option<String>) -> Result<Admission> {
         let command = self.command;
         let mut log = ProgressLog::default();
@@ -163,7 +164,7 @@ impl<'a> Applicant<'a> {
         }
     }
 
-    /// Generates the key of the node, and its evidence.
+    /// Generates a node key and obtains evidence for it.
     async fn candidate(&self, nonce: Option<[u8; 32]>) -> Result<Candidate> {
         let config = self.config;
         let attested = match &self.guest {
@@ -213,7 +214,8 @@ impl<'a> Applicant<'a> {
         })
     }
 
-    /// Asks for the outcome of a request until the node is trusted. Returns `None` if the request did not arrive.
+    /// Polls the status of a join request until the node is trusted. Returns `None` if the request never reached the
+    /// service.
     async fn follow(
         &self,
         client: &mut Client,
@@ -251,7 +253,8 @@ impl<'a> Applicant<'a> {
         }
     }
 
-    /// Waits before the next attempt, unless the service refuses this node.
+    /// Waits before the next attempt after a temporary failure, or returns an error if the service has rejected this
+    /// node.
     async fn wait(&self, client: &Client, failure: Failure, log: &mut ProgressLog) -> Result {
         match failure {
             Failure::Refused { why, .. } => Err(NodeError::Join {
@@ -269,7 +272,7 @@ impl<'a> Applicant<'a> {
         }
     }
 
-    /// Checks the keys that the service has sent.
+    /// Validates the keys and certificates that the service has sent.
     fn admission(&self, candidate: Candidate, info: NetworkInfo, client: &Client) -> Result<Admission> {
         let Candidate {
             key,
@@ -333,13 +336,14 @@ impl<'a> Applicant<'a> {
     }
 }
 
-/// The nodes that a new one can ask: the configured one, and the others of the service, since that one may end meanwhile.
+/// The nodes that a joining node can contact: the configured node and, because that node may stop in the meantime, the
+/// service's other nodes.
 struct Targets {
     configured: String,
     others: Vec<String>,
-    /// Whether the configuration allows others than the configured one.
+    /// Whether the configuration allows contacting nodes other than the configured node.
     may_change: bool,
-    /// When the service was asked for the others.
+    /// When the list of other nodes was last requested from the service.
     learned: Option<Instant>,
 }
 
@@ -356,12 +360,13 @@ impl Targets {
         }
     }
 
-    /// Returns the address to ask first: that of another node, if it is known that this one answers.
+    /// Returns the address to try first: another node that is known to be responding, or else the configured node.
     fn first(&self) -> &str {
         self.others.first().unwrap_or(&self.configured)
     }
 
-    /// Asks a node for the addresses of all, once a minute. Without an answer, the known ones stay.
+    /// Refreshes the list of node addresses from the service, at most once a minute. If the request fails, the known
+    /// addresses are kept.
     async fn learn(&mut self, client: &mut Client) {
         let is_due = self.learned.is_none_or(|at| at.elapsed() >= LOG_INTERVAL);
         if !self.may_change || !is_due {
@@ -375,7 +380,7 @@ impl Targets {
         }
     }
 
-    /// Returns the address to ask after one that does not answer.
+    /// Returns the next address to try after `address` has failed to respond.
     fn after(&self, address: &str) -> &str {
         let next = match self.others.iter().position(|other| other == address) {
             Some(at) => self.others.get(at + 1),
@@ -386,7 +391,7 @@ impl Targets {
     }
 }
 
-/// Logs each new situation, and an unchanged one every minute.
+/// Logs each new join status immediately, and repeats an unchanged status once a minute.
 #[derive(Default)]
 struct ProgressLog {
     last: Option<(String, Instant)>,
@@ -397,7 +402,7 @@ impl ProgressLog {
         let is_known = |(last, at): &(String, Instant)| last == text && at.elapsed() < LOG_INTERVAL;
         if !self.last.as_ref().is_some_and(is_known) {
             tracing::info!("{text}");
-            // Nothing has to wait for a node that may wait for days.
+            // Report readiness, so that the service manager does not block on a node that may wait for days.
             readiness::announce(text);
             self.last = Some((text.to_owned(), Instant::now()));
         }

@@ -1,4 +1,4 @@
-//! The record of a node in the ledger, and the last signature of one.
+//! Builds a node's ledger record, and reads the last signature that a node wrote.
 
 use crypto::{ExposedKey, cose::Sign1, issue};
 use governance::resume::KEEPS_KEY;
@@ -14,8 +14,8 @@ use crate::{
     startup::{attestation::JoinPolicy, files, join::protocol::Addresses},
 };
 
-/// Returns the record in `nodes.info` of a trusted node, with CCF's members. It has a key for ledger secrets only if there
-/// were other nodes to send them.
+/// Builds a trusted node's `nodes.info` record, with the same fields as CCF. The record includes an encryption key for
+/// ledger secrets only if there have been other nodes to send secrets.
 pub(crate) fn node(config: &Config, identity: &Identity, node: &NodeInfo, names: &[String]) -> Result<Value> {
     let subject = &config.node_certificate.subject_name;
     let addresses = Addresses::of(&config.network);
@@ -39,21 +39,21 @@ pub(crate) fn node(config: &Config, identity: &Identity, node: &NodeInfo, names:
     Ok(record)
 }
 
-/// Adds the highest level of formats that a node supports to its record. The first level is implied.
+/// Adds the highest format level that a node supports to its record. Level 1 is implied and therefore omitted.
 pub(crate) fn add_format_level(record: &mut Value, level: u64) {
     if let Some(members) = record.as_object_mut().filter(|_| level > 1) {
         members.insert("format_level".into(), level.into());
     }
 }
 
-/// Notes in the record of a node that it keeps its key for ledger secrets over a restart.
+/// Marks in a node's record that the node retains its encryption key for ledger secrets across restarts.
 pub(crate) fn keep_encryption_key(record: &mut Value) {
     if let Some(members) = record.as_object_mut() {
         members.insert(KEEPS_KEY.into(), true.into());
     }
 }
 
-/// Checks that configured node data contain no private key.
+/// Checks that the configured node data contains no private key.
 pub(crate) fn check_data(config: &Config, record: &Value) -> Result {
     let data = config.node_data_json_file.as_deref().zip(record.get("node_data"));
     data.map_or(Ok(()), |(file, data)| {
@@ -61,7 +61,7 @@ pub(crate) fn check_data(config: &Config, record: &Value) -> Result {
     })
 }
 
-/// The join policy of the virtual platform: the claims of this node.
+/// Returns the join policy for the virtual platform, which accepts this node's claims.
 pub(crate) fn join_policy() -> JoinPolicy {
     vec![
         (
@@ -73,7 +73,7 @@ pub(crate) fn join_policy() -> JoinPolicy {
     ]
 }
 
-/// Returns the subject alternative names of a node: those configured, or else the hosts of its published addresses.
+/// Returns a node's subject alternative names: the configured names, or else the hosts of its published addresses.
 pub(crate) fn names(config: &Config) -> Vec<String> {
     if !config.node_certificate.subject_alt_names.is_empty() {
         return config.node_certificate.subject_alt_names.clone();
@@ -100,9 +100,10 @@ fn name(address: &str) -> Option<String> {
     Some(format!("{kind}:{host}"))
 }
 
-// The signatures of nodes.
+// Ledger signatures.
 
-/// Returns the claims of the last COSE signature, which a recovered service and nodes that join continue to make, as in CCF.
+/// Returns the claims in the ledger's last COSE signature. As in CCF, a recovered service and joining nodes keep using
+/// the same claims.
 pub(crate) fn claims(state: &State) -> CoseSignatures {
     let signature = last_signature(state);
     let claims = signature

@@ -21,23 +21,23 @@ use crate::{
     },
 };
 
-/// The disk and the processor of a node. Tests simulate both.
+/// The disk and CPU that a node runs on. Tests simulate both.
 #[derive(Clone)]
 pub(crate) struct Machine {
     pub(crate) disk: Arc<dyn Disk>,
-    /// Size of a segment of the raft log.
+    /// Size of a Raft log segment, in bytes.
     pub(crate) segment_bytes: u64,
-    /// Where snapshots and index files are written.
+    /// Whether snapshots and index files are written on a background thread or inline.
     pub(crate) background: Background,
-    /// The guest of SEV-SNP that the node runs in; `None` on `virtual`.
+    /// The SEV-SNP guest in which the node runs, or `None` on the virtual platform.
     pub(crate) guest: Option<Guest>,
 }
 
 impl Machine {
-    /// The machine that this process runs on.
+    /// Returns the real machine that this process runs on.
     ///
     /// # Errors
-    /// [`NodeError::Evidence`](crate::NodeError::Evidence) if the configured source of evidence cannot be used.
+    /// Returns [`NodeError::Evidence`](crate::NodeError::Evidence) if the configured evidence source cannot be used.
     pub(crate) fn real(config: &Config) -> Result<Self> {
         let guest = Guest::find(&config.attestation)?;
         attestation::announce(guest.as_ref());
@@ -50,39 +50,40 @@ impl Machine {
     }
 }
 
-/// Checks the text of a constitution.
+/// A callback that validates a constitution's source code.
 pub(crate) type ConstitutionCheck<'a> = &'a (dyn Fn(&str) -> Result + Sync);
 
-/// The inputs of a start, read and checked.
+/// The validated inputs to a node's startup.
 pub(crate) struct Plan<'a> {
     pub(crate) config: &'a Arc<Config>,
     pub(crate) check_constitution: ConstitutionCheck<'a>,
-    /// The guest of SEV-SNP that the node runs in.
+    /// The SEV-SNP guest in which the node runs, if any.
     pub(crate) guest: Option<Guest>,
-    /// The key and evidence of a node on SEV-SNP, after [`Self::attest`].
+    /// The SEV-SNP node's key and evidence, set by [`Self::attest`].
     pub(crate) attested: Option<Attested>,
     /// The connections to other nodes.
     pub(crate) links: Links,
     /// The node's subject alternative names.
     pub(crate) names: Vec<String>,
-    /// Seconds since 1970.
+    /// The current Unix time in seconds.
     pub(crate) now: i64,
 }
 
-/// The outcome of [`create`](super::create), [`restart`](super::restart) or [`recover`](super::recover), to be written.
+/// The result of [`create`](super::create), [`restart`](super::restart) or [`recover`](super::recover), ready to be
+/// written to disk.
 pub(crate) struct Prepared {
     pub(crate) identity: Identity,
-    /// Whether the keystore holds this identity already.
+    /// Whether the keystore already contains `identity`.
     pub(crate) is_stored: bool,
     pub(crate) node: NodeInfo,
-    /// `iss` and `sub` of COSE ledger signatures.
+    /// The `iss` and `sub` claims of the ledger's COSE signatures.
     pub(crate) claims: CoseSignatures,
-    /// Builds the first transaction, which is ordered in the given view.
+    /// Builds the first transaction, given the view in which it will be ordered.
     pub(crate) transaction: Box<dyn FnOnce(u64) -> Result<PendingTransaction> + Send>,
 }
 
 impl<'a> Plan<'a> {
-    /// Checks the directories.
+    /// Checks the working directory and the configured directories, and collects the startup inputs.
     pub(crate) fn read(
         machine: &Machine,
         config: &'a Arc<Config>,
@@ -109,7 +110,8 @@ impl<'a> Plan<'a> {
         })
     }
 
-    /// Obtains evidence for a stored key, or for a new one. Has no effect on `virtual`.
+    /// Obtains evidence for the `stored` node key, or for a new key if there is none. Does nothing on the virtual
+    /// platform.
     pub(crate) async fn attest(&mut self, stored: Option<&SigningKey>) -> Result {
         if let Some(guest) = &self.guest {
             self.attested = Some(guest.attest(self.config, stored, None).await?);
@@ -117,12 +119,12 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
-    /// Opens the keystore of an earlier start.
+    /// Opens the keystore left by a previous start.
     pub(crate) fn open_keystore(&self, disk: &Arc<dyn Disk>) -> Result<Keystore, KeystoreError> {
         attestation::open_keystore(self.guest.as_ref(), disk, &self.config.state_directory)
     }
 
-    /// Seals the keys of an earlier start for the present firmware.
+    /// Reseals the keystore from a previous start for the current firmware version.
     pub(crate) fn renew(&self, keystore: &mut Keystore) -> Result<(), KeystoreError> {
         match self.attested.as_ref().map(|attested| &attested.wrapping_key) {
             Some(Some(wrapping)) => keystore.renew(wrapping),
@@ -130,7 +132,8 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Creates a keystore, sealed as the machine allows. An earlier one is unreadable from then on.
+    /// Creates a keystore with the strongest sealing that the machine supports. Any previous keystore becomes
+    /// unreadable.
     pub(crate) fn new_keystore(&self, disk: &Arc<dyn Disk>) -> Result<Keystore, KeystoreError> {
         let disk = disk.clone();
         let directory = self.config.state_directory.clone();
@@ -141,7 +144,7 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// The key of the node: attested on SEV-SNP, else a new one.
+    /// Returns the attested node key on SEV-SNP, and otherwise generates a new key.
     pub(crate) fn node_key(&self) -> Result<SigningKey> {
         match &self.attested {
             None => Ok(SigningKey::generate(self.config.node_certificate.curve)?),
@@ -149,7 +152,7 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// The resume mode of a new service, unless one is configured.
+    /// Returns the resume mode that a new service uses if none is configured.
     pub(crate) fn default_resume_mode(&self) -> ResumeMode {
         if self.attested.is_some() {
             ResumeMode::Witnessed
@@ -158,14 +161,14 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// The join policy of a new service or node: the claims of this node.
+    /// Returns the join policy for a new service or node, which accepts this node's claims.
     pub(crate) fn join_policy(&self) -> JoinPolicy {
         self.attested
             .as_ref()
             .map_or_else(node_record::join_policy, |node| node.join_policy.clone())
     }
 
-    /// Describes the node. `last` is the last transaction before this start.
+    /// Builds this node's `NodeInfo`. `last` is the last transaction from before this start.
     pub(crate) fn describe(
         &self,
         identity: &Identity,
@@ -189,7 +192,7 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Options for opening the ledger.
+    /// Returns the options for opening the ledger.
     pub(crate) fn options(
         &self,
         machine: Machine,
@@ -222,7 +225,7 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// Signs the ledger with the keys of `identity`.
+/// Creates the signer that signs the ledger with the keys in `identity`.
 pub(crate) fn signer(identity: &Identity, claims: CoseSignatures) -> Result<Signer> {
     let copy = |key: &SigningKey| SigningKey::from_pkcs8_der(&key.to_pkcs8_der()?);
     Ok(Signer {

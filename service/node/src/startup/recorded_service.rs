@@ -19,7 +19,7 @@ use crate::{
     },
 };
 
-/// Returns whether the ledger ends during a recovery, before the private tables were read.
+/// Returns whether the ledger ends partway through a recovery, before the private tables were read.
 pub(crate) fn is_recovering(state: &State) -> Result<bool> {
     let status = service::status(&mut Tx::new(state.clone()))?;
     Ok(matches!(
@@ -28,7 +28,7 @@ pub(crate) fn is_recovering(state: &State) -> Result<bool> {
     ))
 }
 
-/// Reads the resume mode of the service.
+/// Reads the service's resume mode from the ledger.
 pub(crate) fn mode(state: &State) -> Result<ResumeMode> {
     let stored = state.get(RESUME_MODE, &UNIT_KEY);
     stored
@@ -36,8 +36,8 @@ pub(crate) fn mode(state: &State) -> Result<ResumeMode> {
         .ok_or(NodeError::NoResumeMode)
 }
 
-/// Checks that the ledger names these keys: the service key, and the key of a trusted node. Returns the service
-/// certificate in the ledger.
+/// Checks that the stored service key and node key are the keys recorded in the ledger. Returns the service certificate
+/// from the ledger.
 pub(crate) fn check_identity(state: &State, identity: &Identity, directory: &Path) -> Result<Certificate> {
     let other = |whose| NodeError::OtherKeys {
         state: directory.to_owned(),
@@ -54,7 +54,7 @@ pub(crate) fn check_identity(state: &State, identity: &Identity, directory: &Pat
         .ok_or_else(|| other("node"))
 }
 
-/// Reads the certificate of the service in a ledger.
+/// Reads the service certificate from the ledger state.
 pub(super) fn service_certificate(state: &State) -> Result<Certificate> {
     Ok(Certificate::from_pem(
         &service::record(&mut Tx::new(state.clone()))?.cert,

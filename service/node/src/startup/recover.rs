@@ -1,11 +1,13 @@
-//! Recovers a service from its ledger, under a new identity. Its members then open it with their recovery shares.
+//! Recovers a service from its ledger under a new identity. The members then open the service with their recovery
+//! shares.
 //!
-//! Before anything is changed, the public tables are read, which needs no secret, and verified with the signatures of the
-//! earlier service. The first write replaces the sealing key, so stored keys of the earlier service are unreadable from
-//! then on. A start that is killed later finds keys that do not belong to the service in the ledger, and recovers again.
+//! Before anything is changed, the public tables are read, which needs no secret, and verified against the previous
+//! service's signatures. The first write replaces the sealing key, which makes the previous service's stored keys
+//! unreadable. If the process is killed after that point, the next start finds keys that do not belong to the service
+//! in the ledger, and recovers again.
 //!
-//! A recovery makes a second service wherever the first one lives, so it is refused where other nodes of the service answer, and where
-//! the configuration asks for one that is complete already.
+//! Recovering a service that is still running would create a second, competing service. Recovery is therefore refused
+//! if any other node of the service responds, or if the configured recovery has already been completed.
 
 mod stored_keys;
 
@@ -86,7 +88,7 @@ pub(crate) async fn start(
     let mac_key = crypto::random_bytes()?;
     let service_key = SigningKey::generate(Curve::P384)?;
     let validity = validity(&plan, command);
-    // The subject is known only once the ledger is read.
+    // Use a provisional certificate, because the real subject name is known only once the ledger has been read.
     let provisional = issue::service_certificate(&service_key, "CN=CCF Service", validity)?;
     let ledger = replication::recover(plan.options(machine, mac_key, provisional), None)?;
     let before = ledger.committed();
@@ -126,7 +128,7 @@ pub(crate) async fn start(
     Ok(started)
 }
 
-/// Reads the certificate of the earlier service, if one is configured.
+/// Reads the previous service certificate, if one is configured.
 pub(super) fn previous_identity(command: &Recover) -> Result<Option<Certificate>> {
     const SETTING: &str = "command.recover.previous_service_identity_file";
     let Some(file) = &command.previous_service_identity_file else {
@@ -143,7 +145,7 @@ fn validity(plan: &Plan<'_>, command: &Recover) -> Validity {
     }
 }
 
-/// Prepares the first transaction of the recovered service. `state` holds the public tables before it.
+/// Prepares the recovered service's first transaction. `state` holds the public tables from before that transaction.
 fn prepare(plan: &Plan<'_>, identity: Identity, state: &State, first: TxId, build_digest: String) -> Result<Prepared> {
     let config = plan.config;
     let node = plan.describe(&identity, recorded_service::mode(state)?, build_digest, state.tx_id());
@@ -160,7 +162,7 @@ fn prepare(plan: &Plan<'_>, identity: Identity, state: &State, first: TxId, buil
         service_data: create::service_data(config)?,
         tx_id: first,
     };
-    // A service that cannot be recovered is refused before anything is written.
+    // Do a dry run, so that a service that cannot be recovered is rejected before anything is written.
     recovery::begin(&mut Tx::new(state.clone()), &input)?;
     let claims = node_record::claims(state);
     let state = state.clone();
@@ -184,9 +186,9 @@ fn prepare(plan: &Plan<'_>, identity: Identity, state: &State, first: TxId, buil
     })
 }
 
-// Log lines for the operator.
+// Log messages for the operator.
 
-/// Says up to which transaction the service is recovered, and what is dropped. `state` holds the public tables.
+/// Logs the last transaction that was recovered, and anything that was discarded. `state` holds the public tables.
 fn report_found(ledger: &RecoveredLedger, state: &State, identity: &Identity) -> Result {
     let signed = node_record::last_signature(state).and_then(|signature| signature.issued_at());
     let signed = signed.and_then(|at| OffsetDateTime::from_unix_timestamp(at).ok()?.format(&Rfc3339).ok());
@@ -208,7 +210,7 @@ fn report_found(ledger: &RecoveredLedger, state: &State, identity: &Identity) ->
     Ok(())
 }
 
-/// Says what the members do next.
+/// Logs the steps that the members must take next.
 fn report_next_steps() {
     tracing::info!(
         "the application remains closed until the members reopen the service. They must vote for \
@@ -217,10 +219,11 @@ fn report_next_steps() {
     );
 }
 
-// Permission. A recovery would make a second service beside one that lives, and is not needed there.
+// Checks that a recovery is allowed. If the service is still running, a recovery is unnecessary and would create a
+// second, competing service.
 
-/// Replaces the error of a start whose keys or log are lost, if the service has other nodes: then it needs neither a backup nor a
-/// recovery.
+/// Replaces a startup error about lost keys or a lost Raft log with better advice if the service has other nodes. In
+/// that case, neither a backup nor a recovery is needed.
 pub(crate) async fn prefer_living_nodes(why: NodeError, config: &Config) -> NodeError {
     if !is_loss(&why) {
         return why;
@@ -239,19 +242,21 @@ pub(crate) async fn prefer_living_nodes(why: NodeError, config: &Config) -> Node
     }
 }
 
-/// Returns the public tables of the ledger, which need no keys; `None` if it cannot be read.
+/// Reads the ledger's public tables, which needs no keys. Returns `None` if the ledger cannot be read.
 pub(super) fn public_state(config: &Config) -> Option<State> {
     let ledger = replication::recover(options(config), None).ok()?;
     Some(ledger.committed().state.clone())
 }
 
-/// Checks that the configuration does not ask for a recovery that is complete already, as it does at each reboot after one.
+/// Checks that the configuration does not request a recovery that has already been completed, as it would on every
+/// reboot after a recovery.
 ///
-/// `earlier` is the configured certificate of the service to recover, `state` the public tables of the ledger. `has_keys` says
-/// whether this machine has files with keys of an earlier start.
+/// `earlier` is the configured certificate of the service to recover, and `state` holds the ledger's public tables.
+/// `has_keys` indicates whether this machine has key files from a previous start.
 ///
 /// # Errors
-/// [`NodeError::Recovered`], or the ledger belongs to another service than `earlier`.
+/// Returns [`NodeError::Recovered`] if the recovery has already been completed. Also fails if the ledger belongs to a
+/// service other than `earlier`.
 fn check_is_new(config: &Config, earlier: Option<&Certificate>, state: &State, has_keys: bool) -> Result {
     let present = service_certificate(state)?;
     let recovered = recovered_keys(state);
@@ -267,13 +272,14 @@ fn check_is_new(config: &Config, earlier: Option<&Certificate>, state: &State, h
             let found = present.id();
             Err(ReplicationError::OtherService { expected, found }.into())
         }
-        // A service with one node may keep the setting: each start without keys recovers it again, and harms no other node.
+        // A single-node service may keep `Recover` in its configuration. Each start without usable keys then recovers
+        // it again, which harms no other node.
         None if has_keys && !recovered.is_empty() && has_several_nodes(state) => Err(repeated()),
         None => Ok(()),
     }
 }
 
-/// Returns the keys that the service had before its recoveries.
+/// Returns the service's public keys from before each of its recoveries.
 fn recovered_keys(state: &State) -> Vec<PublicKey> {
     let key = |record: &[u8]| {
         let record: Value = serde_json::from_slice(record).ok()?;
@@ -286,21 +292,21 @@ fn recovered_keys(state: &State) -> Vec<PublicKey> {
         .collect()
 }
 
-/// Returns whether the ledger names more than one trusted node.
+/// Returns whether the ledger lists more than one trusted node.
 pub(super) fn has_several_nodes(state: &State) -> bool {
     directory::trusted(state).nth(1).is_some()
 }
 
-/// Returns the command that prepares a further recovery.
+/// Returns the command line that prepares another recovery.
 fn preparing_command(config: &Config) -> String {
     let folder = config.file.as_deref().map_or(Path::new("."), disk::parent);
     format!("cgs service recover {}", shell_path(folder))
 }
 
-/// Checks that no other node in the ledger answers with a certificate of the service.
+/// Checks that no other node listed in the ledger is still responding with a certificate from the service.
 ///
 /// # Errors
-/// [`NodeError::ServiceLives`]
+/// Returns [`NodeError::ServiceLives`] if such a node responds.
 async fn check_no_other_answers(config: &Config, state: &State) -> Result {
     match Living::find(config, state).await? {
         None => Ok(()),
@@ -308,15 +314,15 @@ async fn check_no_other_answers(config: &Config, state: &State) -> Result {
     }
 }
 
-/// Another node of the service that answers.
+/// Another node of the service that is still running.
 struct Living {
     address: String,
-    /// The command that prepares a new node on this machine.
+    /// The command that configures this machine to join as a new node.
     join: String,
 }
 
 impl Living {
-    /// Asks the other nodes in the public tables of the ledger.
+    /// Contacts the other nodes listed in the ledger's public tables, and returns one that responds.
     async fn find(config: &Config, state: &State) -> Result<Option<Self>> {
         let Some(address) = join::find_living(config, &service_certificate(state)?, state).await? else {
             return Ok(None);
@@ -342,17 +348,17 @@ impl Living {
     }
 }
 
-/// Returns the public tables after the last signed transaction of a stopped node, from its ledger and the log in its state directory: a
-/// recovery goes on from there. Changes nothing.
+/// Returns a stopped node's public tables as of its last signed transaction, which is the point from which a recovery
+/// would continue. Reads the ledger and the Raft log in the state directory, and changes nothing.
 ///
 /// # Errors
-/// The files are damaged, or do not belong together.
+/// Fails if the files are corrupt or do not belong together.
 pub fn last_signed_state(ledger: &Path, state: &Path) -> Result<State> {
     let recovered = replication::recover(options_of(ledger, state), None)?;
     Ok(recovered.committed().state)
 }
 
-/// Returns the options with which files are read without their keys.
+/// Returns the options for reading the ledger and Raft log without their keys.
 pub(crate) fn options(config: &Config) -> Options {
     Options {
         chunk_size: config.ledger.chunk_size.bytes,
@@ -373,7 +379,8 @@ fn options_of(ledger: &Path, state: &Path) -> Options {
     }
 }
 
-/// Returns whether the keys of this node, or its files beside the ledger, are lost or do not fit.
+/// Returns whether an error means that this node's keys or other state directory files are lost or do not match the
+/// ledger.
 fn is_loss(why: &NodeError) -> bool {
     use KeystoreError::{NoKey, OtherDay, OtherGuest, Sealed};
     matches!(
@@ -415,7 +422,7 @@ mod tests {
         .unwrap()
     }
 
-    /// Returns the public tables of a service that was recovered once.
+    /// Returns the public tables of a service that has been recovered once.
     fn recovered(before: &Certificate, after: &Certificate, nodes: usize) -> State {
         let mut writes = WriteSet::default();
         let info = json!({ "cert": after.to_pem(), "recovery_count": 1, "status": "Open" });

@@ -1,6 +1,7 @@
-//! Starts a node that belongs to a service of several nodes, from its disk: it keeps its key, its trust and its files.
+//! Restarts a node of a multi-node service from its disk. The node keeps its key, its trusted status and its files.
 //!
-//! A node whose disk is older than the service gets what it lacks from the others, and learns from them if it was removed.
+//! If the node's disk is behind the service, the node fetches what it is missing from the other nodes. It also learns
+//! from them whether it has been removed.
 
 use std::{sync::Arc, time::Duration};
 
@@ -33,25 +34,26 @@ use crate::{
     startup::{files, plan::Machine},
 };
 
-/// Pause between two looks at the group.
+/// Interval between checks of the Raft group's status.
 const LOOK_PAUSE: Duration = Duration::from_millis(20);
-/// Time without a primary after which the node asks whether it was removed, and the interval of this question.
+/// Time without a primary after which the node asks whether it has been removed. Also the interval at which it asks
+/// again.
 const ASK_AFTER: Duration = Duration::from_secs(2);
-/// Timeout of a question for the last transaction of the primary.
+/// Timeout for asking the primary for its last committed transaction.
 const COMMITTED_TIMEOUT: Duration = Duration::from_secs(1);
-/// Interval between log lines while nothing changes.
+/// Interval at which an unchanged status is logged again.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The keys of a node that belongs to a service of several nodes.
+/// The stored keys of a node that belongs to a multi-node service.
 pub(super) struct Member {
     keystore: Keystore,
     identity: Identity,
 }
 
-/// Returns the keys in the state directory, if its raft log names this node in a group of several. `service` is
-/// the key of the service, where the configuration names it.
+/// Returns the keys in the state directory if the Raft log lists this node as part of a multi-node group. `service` is
+/// the expected service key, if the configuration specifies one.
 ///
-/// Whatever cannot be read is reported by the start that follows.
+/// Read errors yield `None`, and are reported by the regular startup that follows.
 pub(super) fn find(plan: &Plan<'_>, machine: &Machine, service: Option<&PublicKey>) -> Option<Member> {
     let exists = Keystore::exists(&*machine.disk, &plan.config.state_directory).unwrap_or(false);
     if !exists || plan.config.new_service {
@@ -67,10 +69,10 @@ pub(super) fn find(plan: &Plan<'_>, machine: &Machine, service: Option<&PublicKe
     matches!(role, Ok(MemberRole::OneOfSeveral)).then_some(Member { keystore, identity })
 }
 
-/// Starts the node, and returns once it has all that the service has committed.
+/// Starts the node, and returns once it has caught up with everything that the service has committed.
 ///
 /// # Errors
-/// Its files are damaged, or [`NodeError::Removed`].
+/// Fails if the node's files are corrupt, or with [`NodeError::Removed`] if the service has removed the node.
 pub(super) async fn start(
     mut plan: Plan<'_>,
     member: Member,
@@ -133,7 +135,7 @@ pub(super) async fn start(
         expected: &expected,
     };
     if let Err(why) = returned.wait().await {
-        // The files are released for the next start.
+        // Stop the replica, so that its files are released for the next start.
         let _ = started.replica.stop().await;
         return Err(why);
     }
@@ -141,7 +143,8 @@ pub(super) async fn start(
     Ok(started)
 }
 
-/// Takes the certificates in the ledger: those that the node has stored may have been renewed long ago.
+/// Replaces the stored certificates with the certificates in the ledger, because they may have been renewed since they
+/// were stored.
 fn take_certificates(identity: &mut Identity, state: &State) {
     if let Ok(service) = certificates::of_service(state, identity) {
         identity.service_certificate = service;
@@ -151,8 +154,8 @@ fn take_certificates(identity: &mut Identity, state: &State) {
     }
 }
 
-/// Returns the addresses at which any of the other nodes may answer: machines that have moved together may have each other's
-/// earlier addresses.
+/// Returns every address at which any of the other nodes might be reachable. Machines that have moved together may have
+/// swapped addresses.
 fn possible_addresses(config: &Config, expected: &State) -> Vec<String> {
     let recorded = directory::others(expected, "").map(|(_, address)| address);
     let mut addresses = config.network.other_nodes.clone();
@@ -160,7 +163,8 @@ fn possible_addresses(config: &Config, expected: &State) -> Vec<String> {
     addresses
 }
 
-/// Listens where the other nodes know this one, if the operating system has chosen another port for this start.
+/// If the node-to-node port is chosen by the operating system, rebinds to the address that the other nodes already
+/// know. Returns the updated configuration.
 async fn keep_address(config: &Config, expected: &State, node_id: &str, links: &Links) -> Config {
     let mut config = config.clone();
     if config.network.node_to_node_is_dynamic
@@ -173,17 +177,17 @@ async fn keep_address(config: &Config, expected: &State, node_id: &str, links: &
     config
 }
 
-/// The way of a started node back to its service.
+/// Waits for a restarted node to rejoin its service.
 struct Return<'a> {
     started: &'a Started,
     config: &'a Config,
     links: &'a Links,
-    /// The state that its disk leads to.
+    /// The state recovered from the node's own disk.
     expected: &'a State,
 }
 
 impl Return<'_> {
-    /// Waits until this node has all that the service has committed.
+    /// Waits until this node has caught up with everything that the service has committed.
     async fn wait(&self) -> Result {
         let begin = Instant::now();
         let mut logged: Option<(String, Instant)> = None;
@@ -230,7 +234,8 @@ impl Return<'_> {
         }
     }
 
-    /// Returns the last transaction that the service has committed; `None` while there is no primary, or it does not answer.
+    /// Returns the last transaction that the service has committed, or `None` if there is no primary or it does not
+    /// respond.
     async fn committed(&self) -> Option<TxId> {
         if self
             .started
@@ -248,7 +253,7 @@ impl Return<'_> {
         self.links.ask(&group.leader?, COMMITTED, COMMITTED_TIMEOUT).await
     }
 
-    /// Says what this node waits for.
+    /// Returns a status message that describes what this node is waiting for.
     fn describe(&self) -> String {
         let own = self.expected.tx_id();
         let address = |node: &String| {

@@ -1,4 +1,5 @@
-//! Restarts a service from its ledger: with a new ledger secret, in a new view, and with a record of the restart.
+//! Restarts a service from its ledger. The restart uses a new ledger secret and a new view, and is recorded in the
+//! ledger.
 
 use std::sync::Arc;
 
@@ -39,7 +40,7 @@ use crate::{
     },
 };
 
-/// Restarts a service from its keys. `claims` are those of its COSE signatures.
+/// Restarts a service from its stored keys. `claims` are the claims for the ledger's COSE signatures.
 pub(super) async fn start(
     mut plan: Plan<'_>,
     intact: Intact,
@@ -69,8 +70,8 @@ pub(super) async fn start(
     .await
 }
 
-/// Prepares the restart of the service whose ledger ends with `before`. `claims` are those of its COSE signatures.
-/// `secrets` include the new ledger secret.
+/// Prepares the restart of a service whose ledger ends with the state `before`. `claims` are the claims for the
+/// ledger's COSE signatures, and `secrets` must include the new ledger secret.
 fn prepare(
     plan: &Plan<'_>,
     claims: CoseSignatures,
@@ -91,7 +92,8 @@ fn prepare(
         return Err(NodeError::UnfinishedRecovery);
     }
     let mode = check_mode(state)?;
-    // Members may have renewed the certificate since the keys were stored, or the host may have restored older keys.
+    // Take the service certificate from the ledger. The members may have renewed it since the keys were stored, or the
+    // host may have restored an older keystore.
     identity.service_certificate = check_identity(state, &identity, &config.state_directory)?;
     renew_certificate(&mut identity, config, state, &plan.names, plan.now)?;
     let node = plan.describe(&identity, mode, build_digest, last);
@@ -106,7 +108,7 @@ fn prepare(
     })
 }
 
-/// Reads the resume mode of the service, and checks that it restarts from its keys.
+/// Reads the service's resume mode, and checks that the mode allows a restart from stored keys.
 fn check_mode(state: &State) -> Result<ResumeMode> {
     match mode(state)? {
         ResumeMode::Recovery => Err(NodeError::Resume),
@@ -114,16 +116,17 @@ fn check_mode(state: &State) -> Result<ResumeMode> {
     }
 }
 
-/// Returns the ledger secrets from now on: those in use, and a new one from seqno `next`. A secret that an interrupted
-/// start prepared for the same seqno is dropped, since nothing durable is encrypted with it.
+/// Returns the ledger secrets to use from now on: the secrets already in use, plus a new secret starting at seqno
+/// `next`. A secret that an interrupted start prepared for the same seqno is dropped, because nothing durable is
+/// encrypted with it.
 pub(crate) fn secrets(used: &LedgerSecrets, next: u64) -> Result<LedgerSecrets> {
     let kept = used.iter().filter(|secret| secret.version() < next);
     let kept = kept.map(|secret| (secret.version(), secret.key().clone()));
     Ok(LedgerSecrets::from_keys(kept.chain([(next, AesKey::generate()?)]))?)
 }
 
-/// Issues the node certificates of this start, unless those in use are still good: for the same key and the current names, with
-/// the configured validity up to the maximum that the members allow.
+/// Issues new node certificates at startup, unless the existing certificates are still usable. New certificates use the
+/// same key, the current names and the configured validity period, capped at the maximum that the members allow.
 fn renew_certificate(identity: &mut Identity, config: &Config, state: &State, names: &[String], now: i64) -> Result {
     let validity = certificates::validity(config, state, now)?;
     let issued = certificates::endorse(identity, &identity.service_certificate, config, names, validity)?;
@@ -137,8 +140,9 @@ fn renew_certificate(identity: &mut Identity, config: &Config, state: &State, na
     Ok(())
 }
 
-/// Builds the first transaction after a restart, which is encrypted with the new secret: the record of the restart, the
-/// members who must confirm it, the chain of ledger secrets, new recovery shares, and the current addresses and certificate.
+/// Builds the first transaction after a restart, which is encrypted with the new ledger secret. The transaction
+/// contains the restart record, the members who must confirm the restart, the chain of ledger secrets, new recovery
+/// shares, and the node's current addresses and certificate.
 pub(crate) fn transaction(
     before: &CommittedState,
     config: &Config,
@@ -172,7 +176,7 @@ pub(crate) fn transaction(
     }
     if service::status(&mut tx)? == ServiceStatus::Open {
         let share_seed = crypto::random_bytes()?;
-        // No rekey happens here, so the next secret is not used.
+        // `next_secret` is a placeholder, because this transaction does not rekey.
         let context = ServiceContext {
             ledger_secret: latest,
             next_secret: latest.key(),
@@ -186,8 +190,8 @@ pub(crate) fn transaction(
     Ok(tx)
 }
 
-/// Keeps the node data in the ledger, since the configured data are only the initial ones. Returns whether there were
-/// any.
+/// Copies the node data from the ledger into `info`, because the configuration provides only the initial node data.
+/// Returns whether the ledger had any.
 fn keep_node_data(state: &State, node_id: &str, info: &mut Value) -> bool {
     let stored = directory::record(state, node_id);
     let noted = stored.as_ref().and_then(|stored| stored.get("node_data"));
@@ -198,8 +202,8 @@ fn keep_node_data(state: &State, node_id: &str, info: &mut Value) -> bool {
     true
 }
 
-/// Writes the evidence of a restart, which the members of some services have to confirm. `version` is that of the new ledger secret,
-/// which is `carried` to nodes without a key for it.
+/// Writes the restart record, which the members must confirm in some resume modes. `version` is the version of the new
+/// ledger secret. `carried` holds that secret for nodes that have no encryption key to receive it with.
 fn put_record(tx: &mut Tx, before: &CommittedState, node: &NodeInfo, version: u64, carried: Option<String>) -> Result {
     let counter = tx.entries(RESUMES).len() as u64 + 1;
     let nonce = crypto::random_bytes::<32>()?;
@@ -226,14 +230,14 @@ fn put_record(tx: &mut Tx, before: &CommittedState, node: &NodeInfo, version: u6
     Ok(())
 }
 
-/// Returns the secret before another one.
+/// Returns the ledger secret that precedes `next`.
 fn previous_of<'a>(secrets: &'a LedgerSecrets, next: &Secret) -> Result<&'a Secret> {
     secrets
         .for_seqno(next.version().saturating_sub(1))
         .ok_or(NodeError::NoSecret)
 }
 
-/// Records that a service of several nodes goes on from their disks.
+/// Records in the ledger that a multi-node service has restarted from its nodes' disks.
 pub(crate) struct GroupRestart {
     identity: Arc<Identity>,
     node: NodeInfo,
@@ -276,7 +280,7 @@ impl RestartRecorder for GroupRestart {
     }
 }
 
-/// Links the new secret to the previous one, as CCF's recovery does, with both members.
+/// Links the new ledger secret to the previous secret. As in a CCF recovery, both fields of the record are set.
 fn put_chain(tx: &mut Tx, before: &CommittedState, secrets: &LedgerSecrets) -> Result {
     let table = tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET;
     let new = secrets.latest().ok_or(NodeError::NoSecret)?;

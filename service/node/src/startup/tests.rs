@@ -1,4 +1,4 @@
-//! Starts on all states of the disk that a host may present. Only scripts are replaced.
+//! Tests of startup on every disk state that a host might present. Only the scripts are mocked.
 
 use std::{
     collections::BTreeMap,
@@ -36,23 +36,24 @@ pub(crate) use simulated::one_in;
 
 pub(crate) const NOW: i64 = 1_750_000_000;
 
-/// The encryption key of all members, public and private, because generating one takes as long as a test.
+/// The encryption key pair (public, private) that all test members share, because generating one takes as long as a
+/// whole test.
 pub(crate) static MEMBER_KEY: LazyLock<(String, Zeroizing<String>)> =
     LazyLock::new(|| crypto::wrap::generate_rsa_pair().unwrap());
 
-/// A directory with all files that a node needs, and its configuration.
+/// A temporary directory with all the files that a node needs, and the node's configuration.
 pub(crate) struct Fixture {
     root: TempDir,
     pub(crate) config: Value,
-    /// The key of the only member, and the private key for its recovery share.
+    /// The only member's signing key, and the private key that decrypts its recovery share.
     pub(crate) member: (SigningKey, Zeroizing<String>),
     /// Whether `--new-service` is given.
     new_service: bool,
-    /// The guest that the node runs in, in place of the one that its configuration leads to.
+    /// A simulated guest that overrides the guest selected by the configuration.
     pub(crate) guest: Option<attestation::Guest>,
 }
 
-/// Every file below a directory except the lock; `None` for directories.
+/// The content of every file under a directory, except the lock file. Directories map to `None`.
 type Image = BTreeMap<PathBuf, Option<Vec<u8>>>;
 
 impl Fixture {
@@ -96,7 +97,7 @@ impl Fixture {
         self.start_at(NOW).await
     }
 
-    /// Starts at a time in seconds since 1970.
+    /// Starts the node with its clock at `now`, in Unix seconds.
     pub(crate) async fn start_at(&self, now: i64) -> Result<Started, NodeError> {
         self.start_with(&|_| Ok(()), now).await
     }
@@ -115,7 +116,7 @@ impl Fixture {
         .await
     }
 
-    /// Starts a node that others can reach.
+    /// Starts a node that other nodes can connect to.
     pub(crate) async fn start_linked(&self, config: Arc<Config>, links: Links, now: i64) -> Result<Started, NodeError> {
         let digest = tokio::task::spawn_blocking(String::new);
         start(self.machine(&config)?, &config, &|_| Ok(()), digest, links, now).await
@@ -137,14 +138,14 @@ impl Fixture {
         })
     }
 
-    /// Starts and stops a node; returns the service key.
+    /// Starts and stops a node, and returns the service key.
     async fn run(&self) -> PublicKey {
         let started = self.start().await.unwrap();
         started.replica.stop().await.unwrap();
         started.identity.service_key.public().clone()
     }
 
-    /// Returns the error of a refused start, after checking that it changed nothing.
+    /// Attempts a start that must fail, asserts that it changed no files, and returns the error message.
     pub(crate) async fn refused(&self) -> String {
         let before = self.image();
         let why = self.start().await.map(|_| ()).unwrap_err().to_string();
@@ -180,7 +181,7 @@ impl Fixture {
     }
 }
 
-/// Opens a service, as a vote would: its member gets a recovery share.
+/// Opens the service as a vote would, which gives its member a recovery share.
 pub(crate) async fn open_service(started: &Started) {
     let mut tx = Tx::new(started.replica.state());
     for (id, stored) in tx.entries(ledger::tables::MEMBERS_INFO) {
@@ -244,8 +245,8 @@ async fn a_refused_configuration_creates_no_files() {
     fixture.run().await;
 }
 
-/// The file may be modified between the check and its use. A start that continues with the keys of an interrupted one
-/// creates a service too.
+/// The constitution file may be modified between the check and its use. This also applies to a start that continues
+/// after an interrupted start, because that creates a service too.
 #[tokio::test]
 async fn a_service_is_created_with_the_constitution_that_was_checked() {
     let mut fixture = Fixture::new();
@@ -291,12 +292,13 @@ async fn a_refused_resume_changes_nothing() {
     let mut recovered = Fixture::new();
     recovered.config["command"]["start"]["resume"] = json!("recovery");
     recovered.run().await;
-    // Later changes of the configuration have no effect on it.
+    // Changing the configuration afterwards does not change the resume mode.
     recovered.config["command"]["start"]["resume"] = json!("auto");
     assert!(recovered.refused().await.contains("resume: recovery"));
 }
 
-/// Otherwise the owner of the disk could create another service with other members under the same certificate.
+/// If a service key could be reused, the owner of the disk could create a second service with different members under
+/// the same certificate.
 #[tokio::test]
 async fn a_service_key_creates_one_service_only() {
     let fixture = Fixture::new();
@@ -307,7 +309,7 @@ async fn a_service_key_creates_one_service_only() {
     fixture.remove(&fixture.path("chunks/ledger"));
     fixture.remove(&fixture.state("log"));
     assert!(fixture.refused().await.contains("Raft log"));
-    // As if the start that generated the keys had been interrupted immediately afterwards.
+    // Simulate a start that was interrupted immediately after generating the keys.
     fixture.remove(&fixture.state("ledger_secrets.sealed"));
     assert_ne!(fixture.run().await, founded);
     // The old keys are not accepted for the new ledger.
@@ -374,7 +376,7 @@ async fn a_restarted_node_presents_its_new_certificate() {
     let node = first.node.certificates.current().self_signed.to_pem();
     assert_eq!(identity, node);
     drop(first.lock);
-    // The first one is due for renewal.
+    // Restart late enough for the first certificate to be due for renewal.
     let again = fixture.start_at(NOW + 61 * 86_400).await.unwrap();
     assert_ne!(again.identity.self_signed.to_pem(), identity);
     assert_eq!(
@@ -397,7 +399,7 @@ async fn a_directory_is_used_by_one_start_at_a_time() {
     started.replica.stop().await.unwrap();
 }
 
-/// The configuration has the initial node data; later the members set them.
+/// The configuration provides only the initial node data. Afterwards, the members control it.
 #[tokio::test]
 async fn node_data_set_by_members_survive_a_restart() {
     let fixture = Fixture::new();
@@ -429,7 +431,7 @@ async fn node_data_set_by_members_survive_a_restart() {
     again.replica.stop().await.unwrap();
 }
 
-/// The record of a node is public.
+/// A node's record is public, so its node data must not contain a private key.
 #[tokio::test]
 async fn node_data_with_a_private_key_are_refused() {
     let mut fixture = Fixture::new();

@@ -1,8 +1,8 @@
-//! Verifies bearer tokens (RFC 6750, RFC 7519): signature of a trusted issuer, validity period, issuer constraint and
-//! audience.
+//! Verifies bearer tokens (RFC 6750, RFC 7519): the trusted issuer's signature, the validity period, the issuer
+//! constraint and the audience.
 //!
-//! Stricter than the reference: refuses tokens of more than 16 KiB, duplicate members in header or payload, the header
-//! parameter `crit`, and an algorithm that does not match the key.
+//! This is stricter than Azure CGS. It rejects tokens larger than 16 KiB, duplicate JSON members in the header or
+//! payload, the `crit` header parameter, and an algorithm that does not match the key.
 
 use application::USER_IDENTITIES;
 use base64::prelude::*;
@@ -18,16 +18,16 @@ use serde_json::{Map, Value};
 
 use super::Registry;
 
-/// Maximum size of a token, in bytes.
 pub const MAX_TOKEN_BYTES: usize = 16 << 10;
 
-/// Verifies the token of a request, and returns its user. Errors are in the words of CCF.
+/// Verifies a request's bearer token and returns the caller. Error messages match CCF's wording.
 pub(super) fn check(headers: &HeaderMap, registry: &mut impl Registry, now: i64) -> Result<Caller, String> {
     let token = bearer(headers)?;
     let token = verify(token, &mut |table, key| registry.get(table, key.as_bytes()), now)?;
     let with_ids = subject_with_ids(&token.key_issuer, &token.payload);
     let mut caller = Caller::with_token(token);
-    // A workflow that is registered by ids is known by them, also if its tokens have them in other claims than the subject.
+    // A GitHub workflow registered under a subject with numeric IDs is identified by that subject, even if its token
+    // carries the IDs in other claims instead of `sub`.
     if let Some(id) = with_ids
         && !registry.has(USER_IDENTITIES, &caller.id)
         && registry.has(USER_IDENTITIES, &id)
@@ -47,15 +47,15 @@ fn bearer(headers: &HeaderMap) -> Result<&str, String> {
     token.ok_or_else(|| "Authorization header does not have Bearer scheme".into())
 }
 
-/// Reads a value from a table.
+/// A callback that reads a value from a key-value table, given the table name and key.
 type Lookup<'a> = dyn FnMut(&'static str, &str) -> Option<Bytes> + 'a;
 
-/// Verifies a token in compact serialization (RFC 7515). `records` reads the keys of issuers and the audiences voted
-/// for them; `now` is in seconds since 1970.
+/// Verifies a token in compact serialisation (RFC 7515). `records` reads the issuers' keys and their approved
+/// audiences, and `now` is in Unix seconds.
 ///
 /// # Errors
-/// The reason, in the words of CCF where it has the same check. If several issuers use the same key id, the reason for
-/// the last one.
+/// Returns the reason for rejection, in CCF's wording where CCF has the same check. If several issuers use the same key
+/// ID, the reason is for the last issuer tried.
 pub fn verify(token: &str, records: &mut Lookup<'_>, now: i64) -> Result<Token, String> {
     let parsed = Parsed::of(token)?;
     let keys = records(tables::JWT_PUBLIC_SIGNING_KEYS_METADATA, &parsed.kid);
@@ -100,8 +100,8 @@ fn check_with(record: &KeyRecord, token: &Parsed<'_>, now: i64) -> Result<(), St
     })
 }
 
-/// Checks the `aud` claim (RFC 7519 section 4.1.3), if the members have voted audiences for the issuer: tokens for
-/// another service must not be accepted here.
+/// Checks the `aud` claim (RFC 7519 section 4.1.3) if the members have approved audiences for the issuer, so that
+/// tokens meant for another service are rejected.
 fn check_audience(issuer: &str, token: &Parsed<'_>, voted: Option<Bytes>) -> Result<(), String> {
     let Some(voted) = voted else { return Ok(()) };
     let voted: Vec<String> = serde_json::from_slice(&voted)
@@ -148,16 +148,16 @@ fn check_times(token: &Parsed<'_>, now: i64) -> Result<(), String> {
     Ok(())
 }
 
-// Keys that are not known yet.
+// Tokens signed with keys that have not been fetched yet.
 
-/// Returns the issuers that may have signed the token of a request with a new key: their keys are refreshed, and none that was fetched
-/// has the id in the token. Nothing is known about the signature.
+/// Returns the issuers that may have signed the request's token with a new key. These issuers have automatic key
+/// refresh, and none of their fetched keys matches the token's key ID. The token's signature is not verified.
 pub(crate) fn issuers_of_new_key(headers: &HeaderMap, state: &State, now: i64) -> Vec<String> {
     let token = bearer(headers).and_then(Parsed::of);
     let Some(token) = token.ok().filter(|token| check_times(token, now).is_ok()) else {
         return Vec::new();
     };
-    // Keys without a constraint are from members, and may sign for any issuer.
+    // Ignore keys without an issuer constraint: members added them, and they can sign for any issuer.
     let signs = |key: &KeyRecord| {
         let is_constrained = key.constraint.is_some() || key.discovered_issuer.is_some();
         is_constrained && key.check_claims(&token.iss, token.tid.as_deref()).is_ok()
@@ -182,7 +182,7 @@ pub(crate) fn issuers_of_new_key(headers: &HeaderMap, state: &State, now: i64) -
     refreshed.retain(|issuer| {
         let mut own = keys.iter().filter(|key| key.issuer == *issuer).peekable();
         match own.peek() {
-            // Its present keys tell for which tokens it is responsible.
+            // The issuer's current keys determine which tokens it is responsible for.
             Some(_) => own.any(signs),
             None => is_published_by(issuer, &token.iss),
         }
@@ -194,13 +194,13 @@ pub(crate) fn issuers_of_new_key(headers: &HeaderMap, state: &State, now: i64) -
 
 type Members = Map<String, Value>;
 
-/// A well-formed token, before verification.
+/// A well-formed token whose signature and claims have not been verified.
 struct Parsed<'a> {
     algorithm: Scheme,
     kid: String,
     iss: String,
     tid: Option<String>,
-    /// In seconds since 1970.
+    /// Expiration time, in Unix seconds.
     exp: i64,
     nbf: Option<i64>,
     header: Members,
@@ -242,7 +242,7 @@ impl<'a> Parsed<'a> {
     }
 }
 
-/// Splits a token into the signing input and its three parts.
+/// Splits a token into its signing input, header, payload and signature.
 fn parts(token: &str) -> Option<(&str, &str, &str, &str)> {
     let (signed, signature) = token.rsplit_once('.')?;
     let (header, payload) = signed.split_once('.')?;
@@ -269,7 +269,7 @@ fn require<'a>(object: &'a Members, field: &str) -> Result<&'a Value, String> {
         .ok_or_else(|| format!("At #/: Missing required field '{field}' in object: {}", sorted(object)))
 }
 
-/// Formats an object with sorted members.
+/// Serialises a JSON object with its members sorted by name.
 fn sorted(object: &Members) -> String {
     let mut object = object.clone();
     object.sort_keys();
@@ -286,9 +286,9 @@ fn text(object: &Members, field: &str) -> Result<Option<String>, String> {
         .ok_or_else(|| format!("At #/{field}: Not a string: {value}"))
 }
 
-/// Reads a NumericDate (RFC 7519 section 2); fractions of a second are ignored.
+/// Reads a NumericDate (RFC 7519 section 2), ignoring fractions of a second.
 fn seconds(object: &Members, field: &str) -> Result<Option<i64>, String> {
-    /// The largest range in which doubles represent all integers.
+    /// 2^53, up to which an `f64` represents every integer exactly.
     const LATEST: f64 = 9_007_199_254_740_992.0;
     let Some(value) = object.get(field) else {
         return Ok(None);
@@ -302,7 +302,8 @@ fn seconds(object: &Members, field: &str) -> Result<Option<i64>, String> {
     Ok(Some(seconds as i64))
 }
 
-/// Decodes a JSON part. Malformed parts are errors of the caller, where the reference answers 500 (D4).
+/// Decodes a token's header or payload as a JSON object. A malformed part is reported as the caller's error, whereas
+/// Azure CGS responds with 500 (D4).
 fn object(part: &str, text: &str) -> Result<Members, String> {
     let bytes = decode(part, text)?;
     if std::str::from_utf8(&bytes).is_err() {

@@ -60,7 +60,7 @@ fn d12_invalid_credentials_give_anonymous_access_with_the_reason() {
     assert_eq!((refused.status, refused.code, refused.details.len()), (401, CODE, 3));
     assert!(ask(&open, None).unwrap().refused.is_none());
     assert!(ask(&open, Some(&certificate("m1"))).unwrap().refused.is_none());
-    // Policies that ignore certificates do not report an unknown one.
+    // Policies that ignore certificates do not report an unknown certificate.
     assert!(
         ask(&[AuthnPolicy::Jwt, AuthnPolicy::NoAuth], Some(&certificate("x")))
             .unwrap()

@@ -1,4 +1,4 @@
-//! Requests to the dispatcher of a service with a real ledger. Only scripts are replaced.
+//! Dispatcher tests against a service with a real ledger. Only the script engine is mocked.
 
 use std::time::Duration;
 
@@ -38,11 +38,11 @@ use crate::{
     },
 };
 
-/// The table into which `apply` writes its new certificate.
+/// The table to which the mock `apply` script writes the renewed certificate.
 const MADE: &str = "public:ccf.gov.made";
 
-/// Replaces the scripts: every proposal is valid, takes as many milliseconds to resolve as it says, is accepted, and
-/// renews the certificate of the service.
+/// A mock script engine. Every proposal is valid, resolves as accepted after the number of milliseconds in its `takes`
+/// field, and renews the service certificate.
 struct NoScripts;
 
 impl Engine for NoScripts {
@@ -173,7 +173,7 @@ fn start_of(config: &Config) -> &Start {
     start
 }
 
-/// Creates a service with one Accepted member, which is not open yet.
+/// Creates a service that is not yet open and has one member in the Accepted state.
 async fn world() -> World {
     world_with(Arc::new(NoScripts)).await
 }
@@ -284,7 +284,7 @@ impl World {
         self.send(method, path, HeaderMap::new(), body, true).await
     }
 
-    /// Sets a member of a stored JSON record.
+    /// Sets one field of a stored JSON record.
     async fn set(&self, table: &'static str, key: &[u8], name: &str, value: &str) {
         let change = |tx: &mut Tx| {
             let mut record: Value = serde_json::from_slice(&tx.get(table, key).unwrap()).unwrap();

@@ -1,6 +1,7 @@
-//! Snapshots and ledger chunks for backups, with the paths, redirects and headers of CCF.
+//! Serves snapshots and ledger chunks for backups, using the same paths, redirects and headers as CCF.
 //!
-//! Names in requests are parsed, and files are opened under the name of the parsed value.
+//! A file name from a request is never used directly. It is parsed first, and the file is opened under the name
+//! formatted from the parsed value.
 
 mod headers;
 mod transfer;
@@ -29,21 +30,18 @@ use crate::{
 use headers::Conditions;
 pub(crate) use transfer::{DOWNLOADS, Downloads};
 
-/// The header with the name of a chunk.
 const CHUNK_NAME: &str = "x-ms-ccf-ledger-chunk-name";
 
-/// The header with the name of a snapshot.
 const SNAPSHOT_NAME: &str = "x-ms-ccf-snapshot-name";
 
-/// The suffix of the name for the committed transactions of a chunk that is being written.
+/// File name suffix under which the committed part of an unfinished ledger chunk is served.
 const PREFIX_SUFFIX: &str = ".committed_prefix";
 
 const PERMANENT: u16 = 308;
 
-/// For the chunk that is being written, which has another name soon.
+/// Redirect status for the ledger chunk that is still being written, whose name will soon change.
 const TEMPORARY: u16 = 307;
 
-/// The endpoints that serve files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FileEndpoint {
     /// `/node/snapshot?since=`
@@ -59,7 +57,7 @@ pub enum FileEndpoint {
 }
 
 impl FileEndpoint {
-    /// Returns the setting that opens the endpoint to callers who are no members.
+    /// Returns the operator feature that opens this endpoint to non-members.
     pub(crate) const fn feature(self) -> OperatorFeature {
         match self {
             Self::LatestSnapshot | Self::Snapshot => OperatorFeature::SnapshotRead,
@@ -67,13 +65,14 @@ impl FileEndpoint {
         }
     }
 
-    /// Returns whether the response is a file, not a redirect to one.
+    /// Returns whether the endpoint serves file content, as opposed to redirecting to a file.
     fn has_content(self) -> bool {
         !matches!(self, Self::LatestSnapshot | Self::FindChunk)
     }
 }
 
-/// Answers a request for a file, or for the name of one. `caller` is the id of a member, or empty.
+/// Handles a request to download or locate a snapshot or ledger chunk. `caller` is the member ID, or empty if the
+/// caller is not a member.
 pub(crate) async fn file(
     context: &NodeContext,
     endpoint: FileEndpoint,
@@ -118,24 +117,25 @@ pub(crate) async fn file(
     }
 }
 
-/// The result of looking for a file.
+/// The result of looking up a snapshot or ledger chunk.
 enum Found<F> {
-    /// Its path after `/node/`, for a redirect.
+    /// A redirect to the file. `path` is relative to `/node/`.
     Name { status: u16, path: String },
-    /// Its content.
+    /// The file content to serve.
     File(F),
 }
 
-/// The directories of the node, and its last committed transaction.
+/// The node's ledger and snapshot directories, together with its last committed seqno.
 struct Directories {
     ledger: PathBuf,
     snapshots: PathBuf,
     committed: u64,
-    /// The path of chunks after `/node/`, for redirects.
+    /// The path segment after `/node/` to use in redirects to ledger chunks.
     chunks: &'static str,
 }
 
-/// Returns the path of chunks as a request spells it: CCF has used a hyphen until 7.0.
+/// Returns the ledger chunk path segment as the request spelt it. CCF used a hyphen instead of an underscore before
+/// version 7.0.
 fn chunk_path(path: &str) -> &'static str {
     if path.starts_with("/node/ledger-chunk") {
         "ledger-chunk"
@@ -161,7 +161,7 @@ impl Directories {
 
     fn latest_snapshot(&self, since: u64) -> Result<Found<Source>> {
         let snapshots = match files::snapshots(&self.snapshots) {
-            // The directory is created with the first snapshot.
+            // The snapshot directory does not exist until the first snapshot is written.
             Err(LedgerError::Io { source, .. }) if source.kind() == ErrorKind::NotFound => Vec::new(),
             snapshots => snapshots.map_err(|why| unreadable(&self.snapshots, &why))?,
         };
@@ -217,7 +217,7 @@ impl Directories {
         Source::whole(file, CHUNK_NAME, &name).map(Found::File)
     }
 
-    /// Returns the first transactions of the chunk that is being written, up to a committed one: a chunk without
+    /// Returns a committed prefix of the ledger chunk that is still being written. The result is a chunk file without a
     /// position table.
     fn chunk_prefix(&self, text: &str) -> Result<Found<Source>> {
         let name = text.strip_suffix(PREFIX_SUFFIX).and_then(parse::<ChunkName>);
@@ -241,7 +241,7 @@ impl Directories {
     }
 }
 
-/// Returns the offset after a transaction in a chunk file.
+/// Returns the offset in a chunk file just past the transaction with seqno `last`.
 fn end_of(name: ChunkName, file: &File, last: u64) -> Result<Option<u64>, LedgerError> {
     let mut reader = ChunkReader::open(name, file)?;
     while let Some(entry) = reader.next_entry()? {
@@ -252,17 +252,17 @@ fn end_of(name: ChunkName, file: &File, last: u64) -> Result<Option<u64>, Ledger
     Ok(None)
 }
 
-/// Returns whether a chunk is complete and committed, and no part of an unfinished recovery.
+/// Returns whether a chunk is complete, committed and not part of an unfinished recovery.
 fn is_complete(name: &ChunkName) -> bool {
     *name == ChunkName::committed(name.start, name.end.unwrap_or_default())
 }
 
-/// Parses a name that is written in its only form.
+/// Parses a file name, accepting only its canonical spelling.
 fn parse<N: FromStr + ToString>(text: &str) -> Option<N> {
     text.parse::<N>().ok().filter(|name| name.to_string() == text)
 }
 
-/// Opens a file; `None` if it does not exist.
+/// Opens a file in `directory`, or returns `None` if it does not exist.
 fn open(directory: &Path, name: &impl ToString) -> Result<Option<File>> {
     let path = directory.join(name.to_string());
     match File::open(&path) {
@@ -271,7 +271,7 @@ fn open(directory: &Path, name: &impl ToString) -> Result<Option<File>> {
     }
 }
 
-/// Logs why the host's files cannot be read. The caller learns no paths.
+/// Logs a failure to read a file on the host, and returns an error that reveals no paths to the caller.
 fn unreadable(path: &Path, why: &dyn std::fmt::Display) -> ApiError {
     tracing::error!(path = %path.display(), error = %why, "failed to serve a file");
     ApiError::internal("The node cannot read its own files. See the node's log for details.")

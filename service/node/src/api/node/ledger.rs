@@ -22,30 +22,34 @@ use crate::{
     },
 };
 
-/// The forms in which a receipt, or the ledger entry that it covers, is returned.
+/// The formats in which a receipt, or the ledger entry that it covers, can be returned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReceiptFormat {
-    /// The receipt as JSON.
     Json,
     /// The receipt as a COSE message.
     Cose,
-    /// The ledger entry, whose digest is in the receipt.
+    /// The raw ledger entry whose digest the receipt contains.
     Entry,
-    /// The proof that the ledger contains the signature of a receipt. It needs no ledger secret, so it is available during
-    /// a recovery.
+    /// Proof that the ledger contains a receipt's signature. The proof needs no ledger secret, so it is available
+    /// during disaster recovery.
     Continuity,
-    /// The receipt of a signed statement that the transaction has registered, as a COSE message.
+    /// The COSE receipt for the signed statement that the transaction registered.
     Registration,
-    /// That statement, with the receipt in its unprotected header.
+    /// The signed statement that the transaction registered, with its receipt in the unprotected header.
     Statement,
 }
 
 /// Content type of receipts and statements.
 const COSE: &str = "application/cose";
 
-/// `GET /{actor}/receipt?transaction_id=`, `GET /{actor}/receipt/cose?transaction_id=`,
-/// `GET /app/receipt/entry?transaction_id=` and `GET /node/service/continuity?transaction_id=`; `GET /app/entries/{entryId}` and
-/// `GET /app/entries/{entryId}/statement`
+/// Serves a receipt or a related ledger item in the given `format`. Handles these routes:
+///
+/// - `GET /{actor}/receipt?transaction_id=`
+/// - `GET /{actor}/receipt/cose?transaction_id=`
+/// - `GET /app/receipt/entry?transaction_id=`
+/// - `GET /node/service/continuity?transaction_id=`
+/// - `GET /app/entries/{entryId}`
+/// - `GET /app/entries/{entryId}/statement`
 pub(crate) async fn receipt(context: &NodeContext, input: &Input, format: ReceiptFormat) -> HandlerResult {
     let entry = Some(input.param("entryId")).filter(|id| !id.is_empty());
     let id = transaction_id(entry.or_else(|| input.query.get("transaction_id")))?;
@@ -55,7 +59,7 @@ pub(crate) async fn receipt(context: &NodeContext, input: &Input, format: Receip
     })
 }
 
-/// Returns the name of a status in responses.
+/// Returns the string that represents a transaction status in responses.
 pub(super) fn status_name(status: Status) -> &'static str {
     match status {
         Status::Committed => "Committed",
@@ -65,7 +69,7 @@ pub(super) fn status_name(status: Status) -> &'static str {
     }
 }
 
-/// Parses the id of a transaction in a query.
+/// Parses a transaction ID from a request parameter.
 pub(super) fn transaction_id(text: Option<&str>) -> Result<TxId> {
     let id = text.and_then(|text| text.parse().ok());
     id.ok_or_else(|| ApiError::not_found("TransactionInvalid", "Could not extract Transaction Id"))
@@ -92,8 +96,8 @@ pub(super) async fn receipt_of(context: &NodeContext, id: TxId, format: ReceiptF
     }
 }
 
-/// Refuses receipts of an earlier service identity until its ledger secrets are recovered, since they contain commit
-/// evidence.
+/// Rejects requests for receipts from a previous service identity until its ledger secrets have been recovered. The
+/// secrets are needed because receipts contain commit evidence.
 fn check_recovered(context: &NodeContext, id: TxId) -> Result {
     let state = context.service.state();
     if context.is_open(&state) || context.service.tx_status(id) != Status::Committed {
@@ -160,7 +164,8 @@ fn read_receipt(service: &NodeService, id: TxId, format: ReceiptFormat) -> Resul
     })
 }
 
-/// Returns the COSE receipt of a transaction, with the endorsement of the earlier identity that signed it.
+/// Returns a transaction's COSE receipt. If a previous service identity signed the receipt, the endorsement of that
+/// identity is attached.
 fn cose_receipt(service: &NodeService, id: TxId) -> Result<Result<Vec<u8>>, QueryError> {
     let receipt = service.replica().cose_receipt(id)?;
     let root = |last| signed_root(service, last).map_err(|why| unavailable(id, &why));
@@ -173,7 +178,7 @@ fn cose_receipt(service: &NodeService, id: TxId) -> Result<Result<Vec<u8>>, Quer
     }))
 }
 
-/// Returns the Merkle root that a signature transaction signed.
+/// Returns the Merkle root signed by the signature transaction `id`.
 fn signed_root(service: &NodeService, id: TxId) -> Result<Digest, QueryError> {
     let bytes = service.replica().entry(id)?;
     let entry = ledger::entry::decode(&bytes)?;
@@ -181,8 +186,8 @@ fn signed_root(service: &NodeService, id: TxId) -> Result<Digest, QueryError> {
     Ok(NodeSignature::from_json(signature.map_or(&[], |signature| signature.as_ref()))?.root()?)
 }
 
-/// Refuses entries with private parts. Members hold shares of the secret that encrypts them, so only the host may have
-/// these entries.
+/// Returns the 403 error for a ledger entry that writes to private tables. Members hold shares of the secret that
+/// encrypts those tables, so only the host may have such entries.
 fn private(id: TxId) -> ApiError {
     let text = format!(
         "The ledger entry for transaction {id} is not available because the transaction writes to private tables."
@@ -203,7 +208,7 @@ fn unavailable(id: TxId, why: &QueryError) -> ApiError {
     }
 }
 
-/// Answers a query about the history of one key.
+/// Handles a query for the write history of one key.
 pub(crate) async fn history(
     context: &NodeContext,
     query: &'static HistoryEndpoint,
@@ -217,7 +222,7 @@ pub(crate) async fn history(
     .await
 }
 
-/// Answers a query about any committed transactions.
+/// Handles a query that may read any committed transaction.
 pub(crate) async fn query_ledger(
     context: &NodeContext,
     handler: LedgerHandler,
@@ -231,7 +236,7 @@ pub(crate) async fn query_ledger(
     .await
 }
 
-/// Runs a query on the committed state, on a thread that may read files.
+/// Runs a ledger query against the committed state, on a thread that may block on file reads.
 async fn answer(
     context: &NodeContext,
     caller: &Caller,
@@ -257,14 +262,15 @@ async fn answer(
     })
 }
 
-/// The same for clients of a transparency ledger (SCRAPI, registration is running).
+/// Returns the 302 response that asks a transparency ledger client to retry while the ledger is being indexed (SCRAPI,
+/// "registration is running").
 fn ask_again(location: String) -> Output {
     Output::new(302, Body::Empty)
         .with_header("location", location)
         .with_header("retry-after", "1")
 }
 
-/// The response while the ledger is still being indexed (D22).
+/// Returns the 202 response that reports progress while the ledger is still being indexed (D22).
 fn not_yet(IndexProgress { done, total }: IndexProgress) -> Output {
     let progress = serde_json::json!({ "indexing": { "done": done, "total": total } });
     Output::new(202, Body::Json(progress.to_string())).with_header("retry-after", "1")

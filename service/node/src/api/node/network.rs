@@ -1,4 +1,4 @@
-//! The nodes of the service, how they follow the primary, and how further ones join.
+//! Endpoints that list the service's nodes, report their replication status and let new nodes join.
 
 use ::ledger::tables;
 use crypto::{Certificate, PublicKey};
@@ -112,7 +112,7 @@ pub(crate) fn node_primary(context: &NodeContext, _: &Input) -> HandlerResult<Ne
     one(context, &primary::id(&context.service).ok_or_else(primary_unknown)?)
 }
 
-/// The error while no node is the primary, or while this node does not know it.
+/// Returns the 503 error for when there is no primary, or this node does not know which node it is.
 pub(crate) fn primary_unknown() -> ApiError {
     ApiError::new(503, "PrimaryNotFound", "Primary unknown").with_header("retry-after", "1")
 }
@@ -124,13 +124,13 @@ fn one(context: &NodeContext, id: &str) -> HandlerResult<NetworkNode> {
     with_tx_id(json(&node), &tx)
 }
 
-/// `GET /node/config`: addresses by node.
+/// `GET /node/config`: returns the node-to-node addresses, keyed by node ID.
 pub(crate) fn config(context: &NodeContext, _: &Input) -> HandlerResult<Map<String, Value>> {
     without_tx_id(json(&addresses(&context.service.committed().state, |_| true)))
 }
 
-/// `GET /node/consensus`. Acknowledgements, and reasons for which the group of nodes is not changed yet, are known on the
-/// primary only.
+/// `GET /node/consensus`. Only the primary can report acknowledgements and the reasons why a cluster membership change
+/// is still pending.
 pub(crate) fn consensus(context: &NodeContext, _: &Input) -> HandlerResult<Map<String, Value>> {
     let committed = context.service.state();
     let since = committed.changed(tables::NODES_INFO).seqno;
@@ -175,7 +175,8 @@ pub(crate) fn consensus(context: &NodeContext, _: &Input) -> HandlerResult<Map<S
     without_tx_id(json(&Map::from_iter([("details".to_owned(), details)])))
 }
 
-/// Returns the last answers of the other members to the primary, by node.
+/// Returns each other node's replication lag and the time since it last responded to the primary, keyed by node ID.
+/// Empty unless this node is the primary.
 fn acknowledgements(group: &GroupStatus) -> Map<String, Value> {
     let others = group
         .members
@@ -196,7 +197,7 @@ fn leadership(role: GroupRole) -> &'static str {
     }
 }
 
-/// Returns the node-to-node addresses of some trusted nodes, by node.
+/// Returns the node-to-node addresses of the trusted nodes that `is_wanted` selects, keyed by node ID.
 fn addresses(state: &State, is_wanted: impl Fn(&str) -> bool) -> Map<String, Value> {
     let address = |record: &Value| record.pointer("/node_to_node_interface/published_address").cloned();
     directory::trusted(state)
@@ -205,7 +206,8 @@ fn addresses(state: &State, is_wanted: impl Fn(&str) -> bool) -> Map<String, Val
         .collect()
 }
 
-/// Describes the nodes whose id and record are wanted. A damaged record is shown as empty, so that the other nodes are still listed.
+/// Describes each node whose ID and record satisfy `is_wanted`. A corrupt record is shown as empty, so that the other
+/// nodes are still listed.
 fn described<'a>(
     context: &'a NodeContext,
     tx: &'a Tx,
@@ -227,7 +229,7 @@ fn described<'a>(
     })
 }
 
-/// The filter of a node list.
+/// The query parameters that filter `GET /node/network/nodes`.
 struct NodeFilter<'a> {
     host: Option<&'a str>,
     port: Option<&'a str>,
@@ -262,18 +264,18 @@ impl<'a> NodeFilter<'a> {
     }
 }
 
-// Nodes that join. They authenticate with their own certificate, which is self-signed.
+// Join endpoints. A joining node authenticates with its own self-signed certificate.
 
-/// The endpoints of `/node/join`.
+/// The operations available at `/node/join`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum JoinEndpoint {
-    /// `POST`: asks to join.
+    /// `POST`: requests to join the service.
     Request,
-    /// `GET`: returns the status of the node, and the keys of the service once it is trusted.
+    /// `GET`: returns the joining node's status and, once the node is trusted, the service keys.
     Status,
 }
 
-/// Handles a request of a joining node.
+/// Handles a `/node/join` request from a joining node.
 pub(crate) async fn join(
     context: &NodeContext,
     endpoint: JoinEndpoint,
@@ -295,7 +297,7 @@ pub(crate) async fn join(
     })
 }
 
-/// Returns the key that the caller has proven to hold.
+/// Returns the public key of the client certificate, whose private key the caller proved to hold in the TLS handshake.
 fn key(certificate: Option<&ClientCertificate>) -> Result<PublicKey> {
     let refused = |why: &str| ApiError::new(401, "InvalidAuthenticationInfo", why);
     let certificate =

@@ -19,7 +19,7 @@ use crate::{
     server::http::HttpInterface,
 };
 
-/// The version of CCF with which the API and the ledger are compatible (D1).
+/// The CCF version with which the API and the ledger format are compatible (D1).
 const CCF_VERSION: &str = "ccf-7.0.0-dev5";
 
 /// The CCF version that the node is compatible with.
@@ -91,8 +91,8 @@ pub(crate) fn recoveries(context: &NodeContext, _: &Input) -> HandlerResult<Valu
     with_tx_id(json(&body), &tx)
 }
 
-/// `GET /node/service/recoveries` under members-only governance, for callers that have not signed in. They get the proof that leads from
-/// one service identity to the next, but not who has rehearsed a recovery or who holds a share.
+/// `GET /node/service/recoveries` for anonymous callers under members-only governance. The response contains the proof
+/// that links each service identity to the next, but omits who has run a recovery drill and who holds a recovery share.
 pub(crate) fn public_recoveries(context: &NodeContext, _: &Input) -> HandlerResult {
     let mut tx = context.committed_tx();
     let mut status = recovery::status(&mut tx)?;
@@ -245,7 +245,7 @@ pub(crate) struct Memory {
     peak_allocated_heap_size: u64,
 }
 
-/// `GET /node/memory`: values of the operating system, or zeros if they cannot be read.
+/// `GET /node/memory`: returns the memory figures reported by the operating system, or zeros if they cannot be read.
 pub(crate) fn memory(_: &NodeContext, _: &Input) -> HandlerResult<Memory> {
     let read = |file: &str| std::fs::read_to_string(file).unwrap_or_default();
     let process = read("/proc/self/status");
@@ -257,7 +257,7 @@ pub(crate) fn memory(_: &NodeContext, _: &Input) -> HandlerResult<Memory> {
     }))
 }
 
-/// A line of the form `name: 123 kB`, in bytes.
+/// Finds the line of the form `name: 123 kB` in `text` and returns its value in bytes.
 fn kilobytes(text: &str, name: &str) -> u64 {
     let line = text.lines().find_map(|line| line.strip_prefix(name));
     let number = line.and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok());

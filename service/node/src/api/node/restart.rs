@@ -10,9 +10,11 @@ use crate::api::{
     routes::{Answering, WaitingRequest},
 };
 
-/// `GET /node/service/resume?seen=`: the statement that members sign, and the receipt of the last transaction that the caller
-/// has seen. One response has both: a host that runs two copies of the service cannot have one show the receipt and the
-/// statement of the other signed.
+/// `GET /node/service/resume?seen=`: returns the statement that members sign to confirm a restart, and the receipt for
+/// the last transaction that the caller saw.
+///
+/// Both come in a single response. Otherwise a host running two copies of the service could serve the receipt from one
+/// copy and get the other copy's statement signed.
 pub(crate) fn resumed(request: WaitingRequest<'_>) -> Answering<'_> {
     Box::pin(describe_restart(request.context, request.input))
 }

@@ -1,4 +1,4 @@
-//! The endpoints of a transparency ledger, as SCITT Reference APIs (SCRAPI) and CCF's ledger for statements have them.
+//! Transparency ledger endpoints, compatible with the SCITT Reference APIs (SCRAPI) and the CCF-based SCITT ledger.
 
 use application::statements;
 use attestation::statement::LedgerKey;
@@ -16,8 +16,8 @@ use crate::api::{
 
 const CBOR: &str = "application/cbor";
 
-/// `POST /app/entries`: registers a signed statement. As other ledgers, it answers with the place of the receipt, or with the
-/// receipt itself for `waitForCommit=true`.
+/// `POST /app/entries`: registers a signed statement. Like other transparency ledgers, the service responds with the
+/// receipt's URL, or with the receipt itself if `waitForCommit=true`.
 pub(crate) fn register(request: WaitingRequest<'_>) -> Answering<'_> {
     Box::pin(async move {
         let WaitingRequest {
@@ -37,7 +37,8 @@ pub(crate) fn register(request: WaitingRequest<'_>) -> Answering<'_> {
     })
 }
 
-/// `POST /app/proposals/{proposalId}/statement`: returns the statement of the service about an accepted proposal, with its receipt.
+/// `POST /app/proposals/{proposalId}/statement`: returns the service's statement about an accepted proposal, together
+/// with its receipt.
 pub(crate) fn decision(request: WaitingRequest<'_>) -> Answering<'_> {
     Box::pin(async move {
         let WaitingRequest {
@@ -55,11 +56,11 @@ pub(crate) fn decision(request: WaitingRequest<'_>) -> Answering<'_> {
     })
 }
 
-/// Sends the client to the receipt or statement of a transaction.
+/// Returns a 303 redirect to a transaction's receipt or statement.
 fn see(location: String, id: TxId) -> ApiReply {
     let output = Output::new(303, Body::Empty)
         .with_header("location", location)
-        // Other responses than those with status 2xx do not name a transaction by themselves.
+        // The transaction ID header is only added automatically to 2xx responses.
         .with_header("x-ms-ccf-transaction-id", id.to_string());
     about(output, id)
 }
@@ -71,7 +72,8 @@ fn about(output: Output, id: TxId) -> ApiReply {
     }
 }
 
-/// `GET /app/.well-known/scitt-keys`: the keys with which receipts are verified, also those from before a recovery.
+/// `GET /app/.well-known/scitt-keys`: returns the keys that verify receipts, including keys from before a disaster
+/// recovery.
 pub(crate) fn keys(context: &NodeContext, _: &Input) -> HandlerResult {
     cbor(cose::key_set(&service_keys(context)?))
 }
@@ -90,7 +92,7 @@ pub(crate) fn key(context: &NodeContext, input: &Input) -> HandlerResult {
     cbor(cose::single_key(key.ok_or_else(missing)?))
 }
 
-/// `GET /app/jwks`: the same keys as JSON Web Keys.
+/// `GET /app/jwks`: returns the keys that verify receipts as JSON Web Keys.
 pub(crate) fn json_keys(context: &NodeContext, _: &Input) -> HandlerResult {
     let keys = service_keys(context)?
         .into_iter()
@@ -98,7 +100,8 @@ pub(crate) fn json_keys(context: &NodeContext, _: &Input) -> HandlerResult {
     without_tx_id(Output::json(&json!({ "keys": keys.collect::<Vec<Value>>() })))
 }
 
-/// `GET /app/.well-known/transparency-configuration`: the name of the ledger in its receipts, and the address of its keys.
+/// `GET /app/.well-known/transparency-configuration`: returns the issuer name used in the ledger's receipts and the URL
+/// of its key set.
 pub(crate) fn configuration(context: &NodeContext, _: &Input) -> HandlerResult {
     let issuer = context.service.receipt_issuer();
     let keys = format!("https://{issuer}/jwks");

@@ -28,13 +28,14 @@ pub(crate) struct Witnesses {
     message: String,
 }
 
-/// `GET /node/service/witnesses`. A clean room receives them through its host, and recognises the service by them after a recovery.
+/// `GET /node/service/witnesses`: returns the signed list of active members. A clean room receives the list through its
+/// host, and uses it to recognise the service after a disaster recovery.
 pub(crate) fn witnesses(context: &NodeContext, _: &Input) -> HandlerResult<Witnesses> {
     sign_witnesses(context, true)
 }
 
-/// `GET /node/service/witnesses` under members-only governance, for callers that have not signed in. Verification needs the members'
-/// certificates, but not their names.
+/// `GET /node/service/witnesses` for anonymous callers under members-only governance. Member names are omitted, because
+/// verification needs only the certificates.
 pub(crate) fn public_witnesses(context: &NodeContext, _: &Input) -> HandlerResult {
     sign_witnesses(context, false).map(ApiReply::untyped)
 }

@@ -1,4 +1,4 @@
-//! Endpoints of the application.
+//! Routes of the application API (`/app`).
 
 use std::sync::LazyLock;
 
@@ -26,39 +26,39 @@ use crate::api::{
 };
 
 pub(super) const APP: &[Actor] = &[Actor::App];
-/// Members, users with a certificate, users with a token.
+/// Admits members, and users who authenticate with a certificate or a token.
 pub(in crate::api) const AUTHENTICATED: &[AuthnPolicy] = &[MemberCert, UserCert, Jwt];
-/// The same, and clean rooms, which present evidence in the body.
+/// Admits members and users, and also clean rooms, which present evidence in the request body.
 pub(super) const OPTIONAL_AUTH: &[AuthnPolicy] = &[MemberCert, UserCert, Jwt, NoAuth];
 pub(super) const MEMBERS: &[AuthnPolicy] = &[MemberCert];
-/// Clean rooms, which present evidence or a token.
+/// Admits clean rooms, which present either evidence or a token.
 const OPTIONAL_JWT: &[AuthnPolicy] = &[Jwt, NoAuth];
 pub(super) const JWT: &[AuthnPolicy] = &[Jwt];
 const DELEGATE: &str = "/contracts/{contractId}/cleanroompolicy/delegates/{delegateType}/{delegateId}";
 
-/// Query parameters of paged histories.
+/// Query parameters of the paginated history endpoints.
 pub(super) const PAGE_QUERY: &[&str] = &["from_seqno", "to_seqno", "max_seqno_per_page"];
-/// Status codes of changes that conflict with another one, or with the state of the resource.
+/// Status codes for a change that conflicts with another change or with the resource's state.
 pub(super) const DRAFT_ERRORS: &[u16] = &[405, 409, 412];
 
-/// A read for authenticated callers.
+/// Creates a `GET` route that reads state for authenticated callers.
 pub(super) fn get<T: Described>(path: &'static str, handler: AnswersWith<T>) -> ApiRoute {
     ApiRoute::answers(APP, Get, path, RouteHandler::Read, handler).auth(AUTHENTICATED)
 }
 
-/// A read for authenticated callers that is a `POST` request, as in the reference.
+/// Creates a read-only route for authenticated callers that uses `POST`, as in Azure CGS.
 fn read_post<T: Described>(path: &'static str, handler: AnswersWith<T>) -> ApiRoute {
     ApiRoute::answers(APP, Post, path, RouteHandler::Read, handler).auth(AUTHENTICATED)
 }
 
-/// A write by authenticated callers, without a body.
+/// Creates a write route for authenticated callers that takes no request body.
 pub(super) fn write<T: Described>(verb: RouteMethod, path: &'static str, handler: AnswersWith<T>) -> ApiRoute {
     ApiRoute::answers(APP, verb, path, RouteHandler::Write, handler)
         .auth(AUTHENTICATED)
         .after_restart(Nobody)
 }
 
-/// A write by authenticated callers, with a JSON body.
+/// Creates a write route for authenticated callers that takes a JSON body.
 pub(super) fn write_body<B: DeserializeOwned + JsonSchema + 'static, T: Described>(
     verb: RouteMethod,
     path: &'static str,
@@ -69,14 +69,14 @@ pub(super) fn write_body<B: DeserializeOwned + JsonSchema + 'static, T: Describe
         .after_restart(Nobody)
 }
 
-/// A page of the history of a key, for authenticated callers.
+/// Creates a route that serves a key's paginated write history to authenticated callers.
 pub(super) fn history(path: &'static str, history: &'static HistoryEndpoint) -> ApiRoute {
     let mut route = ApiRoute::new(APP, Get, path, RouteHandler::History(history));
     route.operation.response = Some(BodySchema::Of(history.body));
     route.auth(AUTHENTICATED).query(PAGE_QUERY)
 }
 
-/// A read of any committed transactions, for authenticated callers.
+/// Creates a route that reads committed transactions from the ledger for authenticated callers.
 pub(super) fn ledger<T: Described>(path: &'static str, handler: LedgerAnswers<T>) -> ApiRoute {
     let handler = Box::leak(Box::new(
         move |tx: &mut Tx, caller: &Caller, input: &Input, ledger: &dyn LedgerHistory| {
@@ -88,13 +88,13 @@ pub(super) fn ledger<T: Described>(path: &'static str, handler: LedgerAnswers<T>
         .responds::<T>()
 }
 
-/// A request of a clean room, or one for which a key is generated.
+/// Creates a route whose handler verifies a clean room's evidence or generates a key.
 pub(super) fn attested<T: Described>(
     verb: RouteMethod,
     path: &'static str,
     handler: impl Fn(&mut Tx, &Caller, &Input, &mut AttestedContext) -> AttestedResult<T> + Send + Sync + 'static,
 ) -> ApiRoute {
-    // The table lives as long as the process.
+    // Leaking the handler is fine, because the route table lives as long as the process.
     let handler = Box::leak(Box::new(
         move |tx: &mut Tx, caller: &Caller, input: &Input, context: &mut AttestedContext| {
             handler(tx, caller, input, context).map(AttestedOutput::untyped)
@@ -105,7 +105,7 @@ pub(super) fn attested<T: Described>(
     route
 }
 
-/// As [`attested`], with a body.
+/// Like [`attested`], but for a handler that takes a typed request body.
 pub(super) fn attested_body<B: Described, T: Described>(
     verb: RouteMethod,
     path: &'static str,

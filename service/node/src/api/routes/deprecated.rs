@@ -1,8 +1,11 @@
-//! Deprecated aliases (D29): paths of earlier versions of the reference and of its earlier published API description,
-//! and paths that its clients still call although the reference has removed them. CCF has renamed some of its own paths, too.
+//! Deprecated route aliases (D29). They cover:
 //!
-//! Two could not be kept: the reference itself answers `GET /contracts/{contractId}` with 405, and `POST` of a
-//! delegate, which used to set its policy, reads it.
+//! - paths from previous versions of Azure CGS and its published API description
+//! - paths that Azure CGS has removed but its clients still call
+//! - paths that CCF has renamed
+//!
+//! Two old routes could not be kept. Azure CGS itself responds to `GET /contracts/{contractId}` with 405. A `POST` to a
+//! delegate used to set the delegate's policy, but now reads it.
 
 use super::{
     ApiRoute,
@@ -20,9 +23,9 @@ const DOCUMENT_STATUS: &str = "/contracts/{contractId}/userdocuments/{documentId
 
 type Endpoint = (RouteMethod, &'static str);
 
-/// Each alias below `/app`, and the route that it stands for.
+/// Pairs each deprecated `/app` endpoint with the route that replaces it.
 const ALIASES: &[(Endpoint, Endpoint)] = &[
-    // Consent and options.
+    // Consent and runtime options.
     (
         (Post, "/contracts/{contractId}/checkstatus/{option}"),
         (Post, CONTRACT_STATUS),
@@ -92,13 +95,13 @@ const ALIASES: &[(Endpoint, Endpoint)] = &[
         (Post, "/contracts/{contractId}/acceptedUserDocuments/{documentId}"),
         (Post, "/contracts/{contractId}/userdocuments/accepted/{documentId}"),
     ),
-    // The policies of delegates; clients of the reference still read those of secrets and of federation subjects.
+    // Delegate policies. Azure CGS clients still read the policies of secrets and federation subjects at these paths.
     ((Get, SECRET_POLICY), (Post, DELEGATE)),
     ((Post, SECRET_POLICY), (Put, DELEGATE)),
     ((Get, SUBJECT_POLICY), (Post, DELEGATE)),
     ((Post, SUBJECT_POLICY), (Put, DELEGATE)),
     ((Get, DELEGATE), (Post, DELEGATE)),
-    // Reads that are `POST` requests today.
+    // Reads that now use `POST`.
     (
         (Get, "/contracts/{contractId}/cleanroompolicy"),
         (Post, "/contracts/{contractId}/cleanroompolicy"),
@@ -138,7 +141,7 @@ const ALIASES: &[(Endpoint, Endpoint)] = &[
     ),
 ];
 
-/// The same below `/node`: the paths of CCF before 7.0.
+/// Pairs each `/node` endpoint that CCF used before version 7.0 with the route that replaces it.
 const NODE_ALIASES: &[(Endpoint, Endpoint)] = &[
     ((Get, "/ledger-chunk"), (Get, "/ledger_chunk")),
     ((Head, "/ledger-chunk"), (Head, "/ledger_chunk")),
@@ -157,7 +160,7 @@ const NODE_ALIASES: &[(Endpoint, Endpoint)] = &[
     ),
 ];
 
-/// Returns a route for each alias. All but its method, path and summary are those of the route that it stands for.
+/// Returns a route for each alias. An alias route is a copy of its target with a different method, path and summary.
 pub(super) fn routes() -> Vec<ApiRoute> {
     let of_node = NODE_ALIASES
         .iter()
@@ -172,7 +175,7 @@ pub(super) fn routes() -> Vec<ApiRoute> {
 fn route(((verb, path), target): &(Endpoint, Endpoint), routes: &[ApiRoute], actor: &str) -> Option<ApiRoute> {
     let route = routes.iter().find(|route| (route.verb, route.path) == *target)?;
     let summary = format!("Deprecated alias for `{} {actor}{}`.", route.verb.name(), route.path);
-    // The table lives as long as the process.
+    // Leaking the summary is fine, because the route table lives as long as the process.
     Some(ApiRoute {
         verb: *verb,
         path,

@@ -1,4 +1,4 @@
-//! Endpoints of governance, of the node itself, and those that every actor has.
+//! Routes of the governance API (`/gov`) and the node API (`/node`), and routes that all actors share.
 
 use std::sync::LazyLock;
 
@@ -36,26 +36,26 @@ const GOV: &[Actor] = &[Actor::Gov];
 
 const NODE: &[Actor] = &[Actor::Node];
 
-// Governance.
+// Governance routes.
 
-/// A read of the versioned governance API.
+/// Creates a read route in the versioned governance API.
 fn read<T: Described>(path: &'static str, handler: AnswersWith<T>) -> ApiRoute {
     ApiRoute::answers(GOV, Get, path, RouteHandler::Read, handler).since(ApiVersion::Preview)
 }
 
-/// A request that a member has signed.
+/// Creates a route for a governance request signed by a member.
 const fn signed(path: &'static str, kind: Kind) -> ApiRoute {
     ApiRoute::new(GOV, Post, path, RouteHandler::Signed(kind, SignedBody::Message))
         .since(ApiVersion::Preview)
         .with_proof()
 }
 
-/// A read that may wait for other threads.
+/// Creates a governance read route whose handler may wait for other threads.
 const fn waiting(path: &'static str, handler: WaitingHandler) -> ApiRoute {
     ApiRoute::new(GOV, Get, path, RouteHandler::Waiting(handler)).since(ApiVersion::Preview)
 }
 
-/// A read of the state of the node.
+/// Creates a governance route that reads the node's state.
 fn node<T: Described>(path: &'static str, handler: NodeAnswers<T>) -> ApiRoute {
     ApiRoute::tells(GOV, path, handler).since(ApiVersion::Preview)
 }
@@ -255,18 +255,18 @@ fn javascript_module(_: &mut Tx, _: &Caller, input: &Input) -> Handled {
     service::javascript_module(&decode(input.param("moduleName")))
 }
 
-/// The only path parameter that is percent-decoded.
+/// Percent-decodes a module name. No other path parameter is decoded.
 fn decode(segment: &str) -> String {
     percent_decode(segment, |byte| byte)
 }
 
-// The node.
+// Node routes.
 
 fn json<T: Described>(path: &'static str, handler: NodeAnswers<T>) -> ApiRoute {
     ApiRoute::tells(NODE, path, handler).json()
 }
 
-/// A route for ledger files, which members may read.
+/// Creates a route that serves ledger files to members.
 const fn file(verb: RouteMethod, path: &'static str, endpoint: FileEndpoint) -> ApiRoute {
     ApiRoute::new(NODE, verb, path, RouteHandler::File(endpoint))
         .auth(MEMBERS)
@@ -486,7 +486,7 @@ pub(super) static NODE_ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
     ]
 });
 
-// Every actor.
+// Routes shared by all actors.
 
 pub(super) static COMMON_ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
     let receipt = |actors, path, format| ApiRoute::new(actors, Get, path, RouteHandler::Receipt(format));

@@ -1,5 +1,5 @@
-//! Endpoints for clients that know another protocol than that of this service: pods of Confidential Containers, and key
-//! management services of dstack.
+//! Routes for clients that speak a third-party protocol: Confidential Containers pods and dstack key management
+//! services.
 
 use std::sync::LazyLock;
 
@@ -15,19 +15,22 @@ use super::{
 };
 use crate::server::http::ErrorForm;
 
-/// Beginning of the paths of the key broker protocol.
+/// Path prefix of the key broker (KBS) protocol.
 const PREFIX: &str = "/kbs/";
 
-/// Headers that the handlers of the key broker read, as parameters of their name.
+/// Request headers that are passed to the key broker handlers as parameters of the same name.
 const HEADERS: [&str; 2] = ["authorization", "cookie"];
 
-/// Returns whether a path, without its actor, belongs to the key broker protocol. Its errors have another form, and its requests
-/// are forwarded even where others are redirected: clients send their token to no other host or port.
+/// Returns whether `path` (without its actor prefix) belongs to the key broker protocol.
+///
+/// Key broker routes use their own error format. Their requests are always forwarded instead of redirected, because
+/// clients will not send their token to a different host or port.
 pub(crate) fn is_key_broker(path: &str) -> bool {
     path.starts_with(PREFIX)
 }
 
-/// Returns the headers that a handler reads as parameters. Cookies can have a header each in HTTP/2 (RFC 9113 section 8.2.3).
+/// Returns the request headers that a key broker handler reads as parameters. Repeated headers are joined, because
+/// HTTP/2 allows a separate header for each cookie (RFC 9113 section 8.2.3).
 pub(crate) fn header_parameters(path: &str, headers: &HeaderMap) -> Vec<(&'static str, String)> {
     if !is_key_broker(path) {
         return Vec::new();
@@ -43,7 +46,8 @@ pub(crate) fn header_parameters(path: &str, headers: &HeaderMap) -> Vec<(&'stati
     HEADERS.into_iter().filter_map(text).collect()
 }
 
-/// Errors as the clients of a key broker read them. They log the detail, and nothing of a body in another form.
+/// The error format that key broker clients expect. They log the `detail` field, and log nothing from a body in any
+/// other format.
 pub(crate) const ERRORS: ErrorForm = ErrorForm {
     content_type: "application/json",
     body: |error| error_body(error).into(),

@@ -1,18 +1,18 @@
 use super::{Actor, ApiRoute, RouteMethod};
 
-/// The route table, indexed for look-up by path: by actor, then by number of segments.
+/// The route table, indexed by actor and then by number of path segments.
 pub struct RouteTable {
     app: Vec<Vec<Resource>>,
     gov: Vec<Vec<Resource>>,
     node: Vec<Vec<Resource>>,
 }
 
-/// A path with the routes for its methods.
+/// A path template and its routes, one per HTTP method.
 pub struct Resource {
-    /// The path after the actor, with its parameters.
+    /// The path template after the actor prefix, including parameter placeholders.
     pub path: &'static str,
     segments: Vec<Segment>,
-    /// Ordered by verb.
+    /// The routes for this path, ordered by HTTP method.
     routes: Vec<&'static ApiRoute>,
     /// The value of the `allow` header.
     pub allow: String,
@@ -21,22 +21,21 @@ pub struct Resource {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Segment {
     Literal(&'static str),
-    /// The name of a parameter, and the text that follows it.
+    /// A parameter's name, and the literal text that follows the parameter in its segment.
     Parameter(&'static str, &'static str),
 }
 
 /// The result of looking up a path.
 pub enum RouteMatch<'a> {
-    /// The route for the method, with the values of the path parameters.
+    /// The matching route and the values of its path parameters.
     Route(&'static ApiRoute, Vec<(&'static str, String)>),
-    /// The resource exists and does not support the method (405).
+    /// The path exists but does not support the request's method (405).
     OtherMethods(&'a Resource),
     /// No resource has this path (404).
     Nothing,
 }
 
 impl RouteTable {
-    /// Indexes the routes.
     #[must_use]
     pub fn new(routes: impl Iterator<Item = &'static ApiRoute> + Clone) -> Self {
         let of = |actor: Actor| {
@@ -62,12 +61,13 @@ impl RouteTable {
         }
     }
 
-    /// Returns all paths of an actor.
+    /// Returns all resources served under `actor`.
     pub fn resources(&self, actor: Actor) -> impl Iterator<Item = &Resource> {
         self.of(actor).iter().flatten()
     }
 
-    /// Looks up `path` after `actor`. The most literal of several matching paths wins.
+    /// Looks up `path`, which excludes the actor prefix. If several templates match, the one with the most specific
+    /// segments wins.
     #[must_use]
     pub fn find(&self, actor: Actor, verb: Option<RouteMethod>, path: &str) -> RouteMatch<'_> {
         if !path.starts_with('/') {
@@ -80,7 +80,7 @@ impl RouteTable {
         };
         let of = |verb: Option<RouteMethod>| resource.routes.iter().find(|route| Some(route.verb) == verb);
         let route = match verb {
-            // The connection leaves out the body.
+            // `HEAD` falls back to the `GET` route. The connection layer omits the body.
             Some(RouteMethod::Head) => of(verb).or_else(|| of(Some(RouteMethod::Get))),
             _ => of(verb),
         };
@@ -144,7 +144,7 @@ impl Segment {
         }
     }
 
-    /// Sort key: literal text first, then parameters with a suffix, then plain parameters.
+    /// Returns a sort key that orders literal segments first, then parameters with a suffix, then plain parameters.
     fn specificity(self) -> u8 {
         match self {
             Self::Literal(_) => 0,
@@ -153,7 +153,8 @@ impl Segment {
         }
     }
 
-    /// Matches the text of a segment: returns the value of the parameter, or the literal text.
+    /// Matches `text` against this segment. Returns the parameter value or the literal text, or `None` if it does not
+    /// match.
     fn value(self, text: &str) -> Option<&str> {
         match self {
             Self::Literal(literal) => (literal == text).then_some(text),
@@ -163,12 +164,11 @@ impl Segment {
 }
 
 impl Resource {
-    /// Returns the routes, ordered by verb.
+    /// Returns this path's routes, ordered by HTTP method.
     pub fn routes(&self) -> impl Iterator<Item = &'static ApiRoute> + use<'_> {
         self.routes.iter().copied()
     }
 
-    /// Returns the names of the path parameters.
     pub fn parameter_names(&self) -> impl Iterator<Item = &'static str> + use<'_> {
         self.segments.iter().filter_map(|segment| match segment {
             Segment::Parameter(name, _) => Some(*name),

@@ -1,4 +1,4 @@
-//! Endpoints for questions: members ask approved analyses with values, and clean rooms answer them.
+//! Routes for questions. Members run an approved analysis with parameter values, and clean rooms submit the answers.
 
 use std::sync::LazyLock;
 

@@ -1,5 +1,5 @@
-//! Endpoints of the service as a transparency ledger. Their paths are those of SCITT Reference APIs (SCRAPI), which other tools ask for
-//! without `/app`.
+//! Transparency ledger routes. The paths follow the SCITT Reference APIs (SCRAPI), and other tools request them without
+//! the `/app` prefix.
 
 use std::sync::LazyLock;
 
@@ -22,19 +22,20 @@ use crate::{
     server::http::ErrorForm,
 };
 
-/// Members, and publishers whose statements are proof enough.
+/// Admits members, and also publishers, who are authenticated by their signed statement alone.
 const ISSUERS: &[AuthnPolicy] = &[MemberCert, NoAuth];
 
-/// Content type of a response with a receipt.
+/// Content type of a receipt response.
 const COSE: &str = "application/cose";
 
-/// Errors as SCRAPI has them: concise problem details (RFC 9290).
+/// The error format that SCRAPI uses: concise problem details (RFC 9290).
 const PROBLEMS: ErrorForm = ErrorForm {
     content_type: "application/concise-problem-details+cbor",
     body: |error| Bytes::from(cose::problem_details(error.code, &error.message).unwrap_or_default()),
 };
 
-/// Returns the form of errors for a client that asks the ledger for COSE or CBOR, and reads no JSON.
+/// Returns the SCRAPI error format if the request is for a transparency ledger path and accepts COSE or CBOR but not
+/// JSON.
 pub(crate) fn error_form(path: &str, headers: &HeaderMap) -> Option<ErrorForm> {
     let is_of_ledger = path.starts_with("/entries") || path.starts_with("/.well-known/");
     let mut accepted = headers.get_all(header::ACCEPT).iter().peekable();

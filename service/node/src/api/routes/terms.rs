@@ -1,5 +1,5 @@
-//! Endpoints for terms of contracts, for what clean rooms charge to budgets, for releases of their software, for their results, and for the
-//! removal and earlier versions of drafts.
+//! Routes for contract terms, budget charges, software versions and results, and for removing drafts and reading their
+//! previous versions.
 
 use std::sync::LazyLock;
 
@@ -126,9 +126,9 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
     ]
 });
 
-// Removal and earlier versions.
+// Routes that remove drafts or read their previous versions.
 
-/// One version of a draft.
+/// Creates a route that returns a single version of a draft.
 fn version(path: &'static str, version: &'static HistoryEndpoint) -> ApiRoute {
     history(path, version).query(&[])
 }

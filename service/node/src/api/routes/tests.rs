@@ -77,7 +77,8 @@ fn a_suffix_ends_a_parameter() {
     assert!(find(RouteMethod::Post, "/gov/members/proposals/:withdraw").is_none());
 }
 
-/// A response that is refused for lack of memory after the commit would hide the change from its client.
+/// Every route that modifies state must be marked as a write. Otherwise its response could be rejected for lack of
+/// memory after the commit, and the client would not learn of the change.
 #[test]
 fn routes_that_change_something_are_known_whatever_runs_them() {
     let writes = |verb: RouteMethod, path: &str| {
@@ -212,7 +213,7 @@ fn d29_deprecated_aliases_are_served() {
     }
 }
 
-/// A new route waits for the members unless it is marked as a read.
+/// A new route is blocked until the members confirm a restart, unless it is marked as a read.
 #[test]
 fn d31_only_reads_are_served_before_a_restart_is_confirmed() {
     let served = |caller: &Caller| {
@@ -229,7 +230,7 @@ fn d31_only_reads_are_served_before_a_restart_is_confirmed() {
         "DELETE /network/nodes/{node_id}",
     ];
     assert_eq!(served(&Caller::anonymous()), reads);
-    // Members and users read where clean rooms show evidence.
+    // Members and users can also read the routes on which clean rooms present evidence.
     let member = served(&Caller::identified(CallerPolicy::MemberCert, "m"));
     let more: Vec<_> = member.iter().filter(|route| !reads.contains(&route.as_str())).collect();
     assert!(
@@ -285,7 +286,7 @@ proptest! {
         let table = table();
         let (actor, rest) = Actor::of(&path);
         if let RouteMatch::Route(route, params) = table.find(actor, Some(RouteMethod::Get), rest) {
-            // Filling the parameters into the template gives the path again.
+            // Substituting the parameters into the template must reproduce the path.
             let again = params.iter().fold(route.path.to_owned(), |text, (name, value)| text.replace(&format!("{{{name}}}"), value));
             prop_assert_eq!(again, rest);
         }

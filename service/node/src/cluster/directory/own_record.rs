@@ -1,8 +1,8 @@
-//! The record of this node: kept up to date after a restart, and the only word on whether the node still belongs to the
-//! service.
+//! Keeps this node's record up to date after a restart. The record alone determines whether the node still belongs to
+//! the service.
 //!
-//! A machine that was suspended, or cut off, may miss that the members have removed its node. The others then do not talk to
-//! it any more, so it asks.
+//! A machine that was suspended or disconnected may not notice that the members have removed its node. The other nodes
+//! stop contacting a removed node, so the node must ask whether it has been removed.
 
 use std::time::Duration;
 
@@ -15,16 +15,18 @@ use crate::{
     startup::{join, node_record},
 };
 
-/// Interval between two looks at the record and at the primary.
+/// Interval between checks of this node's record and of its contact with the primary.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time without a primary after which the node asks whether it was removed.
+/// Time without contact with a primary after which this node asks whether it has been removed.
 const SILENT_AFTER: Duration = Duration::from_secs(3);
 
-/// Pause after a renewal. A primary of an earlier release takes the request, and leaves the record as it is.
+/// Delay after a renewal before the next attempt. A primary running an older software version accepts the request but
+/// leaves the record unchanged.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(30);
 
-/// Renews the record whenever it differs. Returns the answer of the service once it has removed this node.
+/// Renews this node's record whenever it is out of date. Returns only once the service has removed this node, with the
+/// service's explanation.
 pub(crate) async fn keep_own_record(service: &NodeService) -> String {
     let names = node_record::names(&service.node().config);
     let mut heard = Instant::now();
@@ -57,7 +59,7 @@ pub(crate) async fn keep_own_record(service: &NodeService) -> String {
     }
 }
 
-/// Has the primary renew the record, if it differs. Returns whether it does.
+/// Asks the primary to renew this node's record if it is out of date. Returns whether a renewal was requested.
 async fn renew(service: &NodeService, names: &[String]) -> Result<bool, String> {
     let identity = service.identity();
     let node = service.node();

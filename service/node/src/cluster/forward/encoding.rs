@@ -1,4 +1,5 @@
-//! Requests and responses as the body of a call: four bytes with the length of the head, the head as JSON, and the body.
+//! Wire format for forwarded requests and responses: a four-byte length of the head, the head as JSON, and then the
+//! body.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use handler::{ApiError, Result};
@@ -7,7 +8,8 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::server::{http::HttpRequest, tls::ClientCertificate};
 
-/// Headers of a request that are about its connection (RFC 9110 section 7.6.1) or its encoding there.
+/// Request headers that are not forwarded, because they describe the client's connection (RFC 9110 section 7.6.1) or
+/// the encoding used on it.
 const OF_CONNECTIONS: [HeaderName; 7] = [
     header::CONNECTION,
     header::CONTENT_LENGTH,
@@ -32,7 +34,7 @@ pub(super) struct ResponseHead {
     pub(super) headers: HeaderMap,
 }
 
-/// Header values are bytes, each of which becomes one character (Latin-1).
+/// Header names and values. Each byte of a value is encoded as one character (Latin-1).
 type Headers = Vec<(String, String)>;
 
 #[derive(Serialize, Deserialize)]
@@ -40,7 +42,7 @@ struct EncodedRequest {
     method: String,
     target: String,
     headers: Headers,
-    /// The client certificate whose key was proven: DER in hexadecimal.
+    /// The hex-encoded DER certificate with which the client authenticated in the TLS handshake.
     certificate: Option<String>,
 }
 
@@ -120,7 +122,7 @@ fn encode(head: &impl Serialize, body: &[u8]) -> Result<Bytes> {
     Ok(bytes.freeze())
 }
 
-/// Decodes a head. The body shares the bytes.
+/// Splits a message into its decoded head and its body. The body is a slice of `bytes`, not a copy.
 fn decode<T: DeserializeOwned>(bytes: &Bytes) -> Result<(T, Bytes)> {
     let truncated = || malformed("the message is truncated");
     let (length, rest) = bytes.split_first_chunk::<4>().ok_or_else(truncated)?;

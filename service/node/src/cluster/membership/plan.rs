@@ -1,7 +1,7 @@
-//! Decides on the next change of the raft group, so that it follows the nodes in the ledger.
+//! Plans the next membership change that brings the Raft group into line with the nodes in the ledger.
 //!
-//! The number of voters is always odd ([`choose_voters`]). The other trusted nodes are learners: they have the whole ledger,
-//! and take the place of a voter that is retired or stays silent, in one change.
+//! The number of voters is always odd ([`choose_voters`]). The remaining trusted nodes are learners. A learner holds
+//! the whole ledger, so it can replace a retired or unresponsive voter in a single change.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,27 +12,27 @@ use replication::{EligibleMember, MemberHealth, choose_voters};
 
 use crate::cluster::directory::Standing;
 
-/// A member of the group, as its leader sees it.
+/// A member of the Raft group, as seen by the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Member {
     pub(crate) is_voter: bool,
     pub(crate) health: MemberHealth,
-    /// Whether it has the whole log.
+    /// Whether the member has replicated the entire log.
     pub(crate) has_all: bool,
 }
 
-/// A change of the group, or of the record of one.
+/// A change to the Raft group, or to the ledger's record of the group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum MembershipChange {
-    /// A trusted node receives the log from now on.
+    /// Start replicating the log to a trusted node.
     Add(String),
-    /// These members vote, all others do not.
+    /// Make exactly these members the voters.
     SetVoters(BTreeSet<String>),
-    /// This leader is retired: the voter takes over.
+    /// Transfer leadership to this voter, because the current leader is retired.
     HandOver(String),
-    /// These members no longer receive the log.
+    /// Stop replicating the log to these members.
     Remove(BTreeSet<String>),
-    /// The ledger records that these nodes have left the group.
+    /// Record in the ledger that these nodes have left the group.
     RecordRetired(BTreeSet<String>),
 }
 
@@ -49,20 +49,20 @@ impl fmt::Display for MembershipChange {
     }
 }
 
-/// A change that has to wait, and the reason.
+/// The reason why a membership change cannot be made yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Waiting {
-    /// The node becomes a voter, or leaves, after it has received the log.
+    /// The node must catch up on the log before it can become a voter or leave.
     Behind(String),
-    /// The trusted node does not answer, so it cannot become a voter.
+    /// The node is trusted but is not responding, so it cannot become a voter.
     Silent(String),
-    /// A majority of voters does not answer, so nothing can be committed.
+    /// No majority of voters is responding, so nothing can be committed.
     NoMajority { answering: usize, voters: usize },
-    /// After the change, no majority would answer.
+    /// The change would leave the group without a responding majority.
     WouldBlock { answering: usize, voters: usize },
-    /// All other nodes that could vote are retired, silent or behind.
+    /// Every other candidate voter is retired, unresponsive or lagging.
     NoSuccessor,
-    /// The node has the whole log, and votes as soon as there is a further one.
+    /// The node has caught up, but stays a learner until one more node is available to keep the number of voters odd.
     Spare(String),
 }
 
@@ -97,19 +97,19 @@ impl fmt::Display for Waiting {
     }
 }
 
-/// The next change, and what waits.
+/// The next membership change, if any, and the reasons why other changes must wait.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct MembershipPlan {
     pub(crate) change: Option<MembershipChange>,
     pub(crate) waiting: Vec<Waiting>,
 }
 
-/// Returns the members that should vote, for a leader that finds a change of the voters unfinished; `None` if no majority of them
-/// answers.
+/// Returns the voters with which a leader should complete an unfinished voter change, or `None` if no majority of them
+/// is responding.
 pub(crate) fn voters(own: &str, nodes: &Nodes, members: &Members) -> Option<BTreeSet<String>> {
     let mut next = next_voters(own, nodes, members, &mut Vec::new());
     if !next.contains(own) {
-        // A retired leader hands over once the change is complete.
+        // A retired leader stays a voter for now, and hands over once the change is complete.
         next.insert(own.to_owned());
     }
     is_majority(answering(&next, members), next.len()).then_some(next)
@@ -118,7 +118,8 @@ pub(crate) fn voters(own: &str, nodes: &Nodes, members: &Members) -> Option<BTre
 type Nodes = BTreeMap<String, Standing>;
 type Members = BTreeMap<String, Member>;
 
-/// Returns the next change on the leader `own`. `nodes` are those in the committed state, `members` those of the group.
+/// Plans the next membership change for the leader `own`. `nodes` comes from the committed state, and `members` from
+/// the Raft group.
 pub(crate) fn plan(own: &str, nodes: &Nodes, members: &Members) -> MembershipPlan {
     let mut waiting = Vec::new();
     let voters: BTreeSet<String> = members
@@ -141,7 +142,7 @@ pub(crate) fn plan(own: &str, nodes: &Nodes, members: &Members) -> MembershipPla
     MembershipPlan { change, waiting }
 }
 
-/// Changes the voters, or hands over to one of them if this leader is to leave them.
+/// Plans a voter change, or a handover to another voter if the leader itself must stop voting.
 fn change_voters(
     own: &str,
     nodes: &Nodes,
@@ -177,14 +178,14 @@ fn change_voters(
         waiting.push(Waiting::NoSuccessor);
         return None;
     }
-    // A leader stays a voter until another one has taken over. A single successor is the one case with two voters, for the
-    // moment of handing over.
+    // The leader must stay a voter until another node has taken over. With a single successor there are briefly two
+    // voters, which is the only exception to the odd voter count.
     let joining = if able.len() > 1 { able.len() / 2 * 2 } else { 1 };
     let interim = able.into_iter().take(joining).map(String::as_str).chain([own]);
     Some(MembershipChange::SetVoters(interim.map(str::to_owned).collect()))
 }
 
-/// Returns the members that should vote.
+/// Returns the members that should be voters.
 fn next_voters(own: &str, nodes: &Nodes, members: &Members, waiting: &mut Vec<Waiting>) -> BTreeSet<String> {
     let mut eligible = Vec::new();
     for (id, member) in members
@@ -209,8 +210,8 @@ fn next_voters(own: &str, nodes: &Nodes, members: &Members, waiting: &mut Vec<Wa
     voters.into_iter().map(str::to_owned).collect()
 }
 
-/// Removes learners that are not trusted any more. A retired one that answers first receives the whole log: it stops by itself
-/// once it knows that it has no vote.
+/// Plans the removal of learners that are no longer trusted. A retired learner that is still responding receives the
+/// whole log first, so that it learns that it is no longer a voter and shuts down.
 fn remove(own: &str, nodes: &Nodes, members: &Members, waiting: &mut Vec<Waiting>) -> Option<MembershipChange> {
     let mut gone = BTreeSet::new();
     for (id, member) in members.iter().filter(|(id, one)| !one.is_voter && id.as_str() != own) {

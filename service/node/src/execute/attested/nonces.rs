@@ -8,21 +8,21 @@ use crypto::{Zeroizing, hmac_sha256};
 use handler::{ApiError, Result};
 use supervisor::Mutex;
 
-/// Validity period of a nonce (D28).
+/// Lifetime of a nonce (D28).
 const LIFE: Duration = Duration::from_secs(300);
 
-/// Used nonces that have not expired. Only genuine evidence uses a nonce.
+/// Maximum number of used, unexpired nonces that are tracked. Only genuine evidence can use up a nonce.
 const MAX_USED: usize = 65_536;
 
-/// Issues single-use nonces for evidence to bind.
+/// Issues single-use nonces for callers to bind into their evidence.
 ///
-/// Issued nonces are not stored, so that unauthenticated callers cannot fill memory. A nonce consists of its expiry (8 bytes:
-/// milliseconds since the node started), 8 random bytes and a MAC of 16 bytes. The expiry uses the monotonic clock, which the host
-/// cannot turn back by setting the time of day.
+/// Issued nonces are not stored, so unauthenticated callers cannot exhaust memory. A nonce consists of its expiry time
+/// (8 bytes, in milliseconds since the node started), 8 random bytes and a 16-byte MAC. The expiry uses the monotonic
+/// clock, which the host cannot turn back by changing the time of day.
 pub(super) struct Nonces {
     key: Zeroizing<[u8; 32]>,
     started: Instant,
-    /// Used nonces until they expire.
+    /// Nonces that have been used, with their expiry times. Entries are kept until they expire.
     used: Mutex<HashMap<[u8; 32], u64>>,
 }
 
@@ -35,16 +35,15 @@ impl Nonces {
         }
     }
 
-    /// Returns a new nonce.
     pub(super) fn issue(&self) -> crypto::Result<[u8; 32]> {
         let ends = self.now() + millis(LIFE);
         Ok(self.nonce(ends, &crypto::random_bytes::<8>()?))
     }
 
-    /// Uses a nonce that the evidence binds. Other nonces remain usable.
+    /// Marks `nonce` as used if the evidence binds it. A nonce that the evidence does not bind remains usable.
     ///
     /// # Errors
-    /// 400 `NonceUnknown`; 503 over the limit of used nonces.
+    /// Returns 400 `NonceUnknown`, or 503 if too many used nonces are being tracked.
     pub(super) fn take(&self, nonce: &[u8; 32], bound: &Bound) -> Result {
         if bound.check_nonce(nonce).is_err() {
             return Ok(());
@@ -80,13 +79,13 @@ impl Nonces {
         nonce
     }
 
-    /// Returns the expiry of a nonce; `None` if this node has not issued it.
+    /// Returns a nonce's expiry time, or `None` if this node did not issue the nonce.
     fn end_of(&self, nonce: &[u8; 32]) -> Option<u64> {
         let (ends, rest) = nonce.split_first_chunk::<8>()?;
         let (random, _) = rest.split_first_chunk::<8>()?;
         let ends = u64::from_be_bytes(*ends);
-        // It is compared as a whole; that the time of this tells something about the MAC would need more attempts than a
-        // nonce lives for.
+        // This comparison is not constant-time. Learning the MAC from its timing would take more attempts than are
+        // possible within a nonce's lifetime.
         (self.nonce(ends, random) == *nonce).then_some(ends)
     }
 

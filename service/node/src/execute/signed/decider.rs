@@ -30,24 +30,24 @@ use crate::{
     },
 };
 
-/// Time to decide a request without its scripts.
+/// Time allowed for evaluating a request, in addition to its script budget.
 const SLACK: Duration = Duration::from_millis(500);
 
-/// Decides signed requests on a state. Its functions run scripts, so they need threads that may block.
+/// Evaluates signed requests against a state. The methods run scripts, so they must be called on a blocking thread.
 pub(crate) struct Decider {
-    /// Runs the scripts of the consortium.
+    /// The engine that runs the consortium's scripts.
     pub(crate) engine: Arc<dyn Engine>,
-    /// Time for all scripts of one request (D41), unless members have raised it.
+    /// Total time allowed for all of a request's scripts (D41), unless the members have raised the limit.
     pub(crate) budget: Duration,
-    /// The ledger secrets: recovery shares are made of the current one, a rekey introduces the next one.
+    /// The ledger secrets. Recovery shares are derived from the current secret, and a rekey activates the next secret.
     pub(crate) secrets: LedgerSecretStore,
-    /// The keys of the service, which issue the certificates that proposals ask for.
+    /// The service keys, which sign the certificates that proposals request.
     pub(crate) issuer: Arc<Identity>,
-    /// The service's endorsement of its own identity, recorded when it opens.
+    /// The service's endorsement of its own identity, which is recorded when the service opens.
     pub(crate) identity_endorsement: Vec<u8>,
 }
 
-/// A decision on one state.
+/// The result of evaluating a signed request against one state.
 pub(super) struct Outcome {
     pub(super) tx: Tx,
     pub(super) output: Output,
@@ -55,16 +55,17 @@ pub(super) struct Outcome {
     pub(super) follow_up: Option<FollowUp>,
 }
 
-/// Work that follows a request once it is committed.
+/// Work to perform after a request has been committed.
 #[derive(Clone)]
 pub(super) enum FollowUp {
-    /// The members have submitted enough recovery shares, which give the latest ledger secret before the recovery.
+    /// The members have submitted enough recovery shares. Carries the last ledger secret from before the recovery,
+    /// reconstructed from those shares.
     ReadPrivateTables(AesKey),
     /// All members have confirmed the restart.
     ResumeConfirmed,
 }
 
-/// A validated proposal, with the read set of the validation.
+/// A proposal that the constitution has validated, with the read set on which the validation depends.
 #[derive(Clone)]
 pub(super) struct Valid {
     validated: Validated,
@@ -72,7 +73,7 @@ pub(super) struct Valid {
 }
 
 impl Decider {
-    /// Has the constitution validate a proposal.
+    /// Runs the constitution's validation of a new proposal.
     pub(super) fn validate(&self, request: &VerifiedGovernanceRequest, state: State) -> Result<Valid> {
         let mut tx = Tx::new(state);
         let signed = request.authenticate(&mut tx)?;
@@ -85,12 +86,14 @@ impl Decider {
         })
     }
 
-    /// Returns the duration of an exclusive slot in which a request can be decided: the script budget on this state, and some slack.
+    /// Returns the duration of an exclusive slot long enough to evaluate one request: the script budget in `state` plus
+    /// some slack.
     pub(super) fn hold_limit(&self, state: State) -> Duration {
         script_budget(&mut Tx::new(state), self.budget).remaining() + SLACK
     }
 
-    /// Decides a request on one state. A refusal comes with the transaction that it rests on.
+    /// Evaluates a signed request against one state. An error is returned with the ID of the last transaction in that
+    /// state.
     pub(super) fn decide(
         &self,
         request: &VerifiedGovernanceRequest,
@@ -166,7 +169,7 @@ impl Decider {
         })
     }
 
-    /// Builds the transaction that opens a recovered service, whose private tables are in `state`.
+    /// Builds the transaction that opens a recovered service. `state` must already contain the private tables.
     pub(super) fn complete_recovery(&self, state: State, secrets: &LedgerSecrets) -> Result<Tx> {
         let mut tx = Tx::new(state);
         let share_seed = share_seed()?;
@@ -180,7 +183,8 @@ impl Decider {
         Ok(tx)
     }
 
-    /// Resolves an open proposal again after a signed request of `member` (D20). Returns `None` if it stays open.
+    /// Re-evaluates an open proposal after a signed request from `member` (D20). Returns `None` if the proposal stays
+    /// open.
     pub(super) fn resolve_again(
         &self,
         state: State,
@@ -197,15 +201,16 @@ impl Decider {
         Ok(decided.filter(|_| !tx.is_read_only()).map(|decided| (tx, decided)))
     }
 
-    /// Has the program of the members judge verified statements about the host data of a node.
+    /// Runs the members' policy script on verified statements about a node's host data.
     pub(super) fn judge_host_data(&self, state: State, statements: Value) -> Result<String> {
         let mut tx = Tx::new(state);
         let mut scripts = self.scripts(&mut tx);
         join::judge_statements(&mut tx, &mut scripts, statements, clock::now())
     }
 
-    /// Previews the effect of a proposal, and returns it with its read set. Neither ledger secrets nor the service key are used:
-    /// recovery shares are made of a random secret, and certificates are signed with a temporary key.
+    /// Previews a proposal's effect and returns it with its read set. The preview uses neither the ledger secrets nor
+    /// the service key: recovery shares are derived from a random secret, and certificates are signed with a temporary
+    /// key.
     pub(super) fn preview(&self, state: State, proposal: &str, member: &str) -> Result<(Output, ReadSet)> {
         let seed = share_seed()?;
         let none = || AesKey::generate().map_err(ApiError::internal);
@@ -258,7 +263,7 @@ impl Decider {
     }
 }
 
-/// Returns the earlier validation, or validates again if something in its read set has changed.
+/// Reuses a proposal's previous validation, or validates the proposal again if anything in the read set has changed.
 fn still_valid(
     valid: Option<Valid>,
     signed: &Signed,
@@ -272,8 +277,11 @@ fn still_valid(
     }
 }
 
-/// Validates a proposal. Checks contracts with terms against their drafts and the features of the constitution, kept
-/// policies against the clock, and digests against the personal values that were sent with them.
+/// Validates a new proposal with the constitution, and also checks:
+///
+/// - contracts that have terms against their drafts and the constitution's features
+/// - retained policies against the current time
+/// - digests against the personal data that was sent with the proposal
 fn admit(
     tx: &mut Tx,
     signed: &Signed,
@@ -300,7 +308,6 @@ fn admit(
     Ok(validated)
 }
 
-/// Checks a ballot against the quota of its member.
 pub(super) fn check_ballot_quota(request: &VerifiedGovernanceRequest, state: State) -> Result {
     let mut tx = Tx::new(state);
     let signed = request.authenticate(&mut tx)?;
@@ -309,8 +316,8 @@ pub(super) fn check_ballot_quota(request: &VerifiedGovernanceRequest, state: Sta
     proposals::check_ballot_quota(&mut tx, signed, proposal, &member)
 }
 
-/// Returns the queue of a request: its signer, and whether it may be a replay. Replayed proposals are refused here, which costs less
-/// than a decision.
+/// Selects a request's queue from its signer and whether it could be a replay. Replayed proposals are rejected here,
+/// which is cheaper than evaluating them.
 pub(super) fn queue_of(request: &VerifiedGovernanceRequest, state: State, now: i64) -> Result<QueueId> {
     let mut tx = Tx::new(state);
     let signed = request.authenticate(&mut tx)?;
@@ -324,7 +331,7 @@ pub(super) fn queue_of(request: &VerifiedGovernanceRequest, state: State, now: i
         Kind::Withdraw => !proposals::is_open(&mut tx, signed)?,
         Kind::StateDigestAck => state_digests::is_known(&mut tx, signed)?,
         Kind::StateDigestUpdate => return Ok((signed.member_id.clone(), ReplayClass::Question)),
-        // The ledger has no copy of these, since they contain a share.
+        // These requests contain a recovery share and are not stored in the ledger, so they cannot be replayed from it.
         Kind::RecoveryShare => false,
         Kind::Rehearsal => recovery::is_known_rehearsal(&mut tx, signed)?,
         Kind::Witness => resume::is_known(&mut tx, signed)?,
@@ -340,7 +347,7 @@ fn share_seed() -> Result<[u8; 32]> {
     crypto::random_bytes().map_err(ApiError::internal)
 }
 
-// Certificates that proposals ask for.
+// Issuing of the certificates that proposals request.
 
 impl Issuer for Identity {
     fn endorse(&self, request: &str, validity: Validity, service: &Certificate) -> crypto::Result<Certificate> {

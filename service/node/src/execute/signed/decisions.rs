@@ -13,7 +13,7 @@ use super::{
 };
 use crate::execute::executor::{DecisionBase, DecisionResult, StateDecision};
 
-/// A signed request to decide.
+/// The decision that evaluates a member's signed request.
 pub(super) struct RequestDecision {
     pub(super) decider: Arc<Decider>,
     pub(super) request: Arc<VerifiedGovernanceRequest>,
@@ -46,7 +46,8 @@ impl StateDecision for RequestDecision {
     }
 }
 
-/// An open proposal to resolve without a new ballot, since the signed request of a member has changed who decides.
+/// The decision that re-evaluates an open proposal without a new ballot, because a member's signed request has changed
+/// who votes on it.
 pub(super) struct ResolveDecision {
     pub(super) decider: Arc<Decider>,
     pub(super) proposal: String,
@@ -74,10 +75,10 @@ impl StateDecision for ResolveDecision {
     }
 }
 
-/// The end of a recovery, after the private tables were read.
+/// The decision that completes a disaster recovery once the private tables have been read.
 pub(super) struct CompleteDecision {
     pub(super) decider: Arc<Decider>,
-    /// All ledger secrets.
+    /// All of the service's ledger secrets.
     pub(super) secrets: Arc<LedgerSecrets>,
 }
 
@@ -107,7 +108,7 @@ fn transaction(tx: Tx, effects: &[NodeEffect], claims_digest: Digest) -> Pending
     })
 }
 
-/// Runs on a thread that may wait for scripts.
+/// Runs `run` on a blocking thread, where it can wait for scripts.
 pub(super) async fn blocking<T: Send + 'static>(run: impl FnOnce() -> T + Send + 'static) -> Result<T> {
     tokio::task::spawn_blocking(run).await.map_err(ApiError::internal)
 }

@@ -22,28 +22,30 @@ use super::{
 };
 use crate::execute::executor::{Executor, Retries};
 
-/// Pause after a failure.
+/// Delay before retrying after a failure to read the private tables.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
-/// Interval of log lines about the progress.
+/// Interval between progress log messages.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Progress of reading the private tables: sequence numbers of the last transaction read, and of the last one to read.
+/// Progress of reading the private tables. `done` is the seqno of the last transaction read, and `total` is the seqno
+/// of the last transaction to read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ReadProgress {
     pub(crate) done: u64,
     pub(crate) total: u64,
 }
 
-/// Ends a recovery: reads the private tables of the earlier service with the ledger secret that the members' shares gave,
-/// and opens the service.
+/// Completes a disaster recovery. Reads the previous service's private tables with the ledger secret reconstructed from
+/// the members' shares, then opens the service.
 pub(crate) struct PrivateTablesReader {
     executor: Executor,
     decider: Arc<Decider>,
-    /// The last transaction to read, and the last one read, while this runs.
+    /// While a read is in progress, holds the last seqno to read and the last seqno read so far.
     progress: Mutex<Option<(u64, Arc<AtomicU64>)>>,
 }
 
-/// Returns the last transaction of the earlier service, which the first one of the recovery follows.
+/// Returns the seqno of the previous service's last transaction, which immediately precedes the first transaction of
+/// the recovery.
 fn last_before_recovery(state: State) -> u64 {
     let first = service::record(&mut Tx::new(state))
         .ok()
@@ -62,7 +64,7 @@ impl PrivateTablesReader {
         }
     }
 
-    /// Returns the progress; `None` unless the private tables are being read.
+    /// Returns the progress of reading the private tables, or `None` if they are not being read.
     pub(crate) fn progress(&self) -> Option<ReadProgress> {
         let progress = self.progress.lock();
         progress.as_ref().map(|(total, done)| ReadProgress {
@@ -75,8 +77,8 @@ impl PrivateTablesReader {
         *self.progress.lock() = progress;
     }
 
-    /// Reads the private tables and opens the service. After a failure, which the log explains, it tries again, since the
-    /// members would have to submit their shares again after a restart. Returns early if the node stops.
+    /// Reads the private tables and opens the service. Failures are logged and retried, because the members would have
+    /// to resubmit their shares after a restart. Returns early if the node stops.
     pub(crate) async fn run(&self, ledger_secret: AesKey) {
         let last = last_before_recovery(self.executor.state());
         let done = Arc::new(AtomicU64::new(0));
@@ -108,7 +110,7 @@ impl PrivateTablesReader {
         is_adopted: &mut bool,
     ) -> Result<(), String> {
         let replica = self.executor.replica();
-        // An earlier attempt may have been committed later than it waited.
+        // A previous attempt may have committed after it timed out.
         if matches!(service::status(&mut Tx::new(replica.state())), Ok(ServiceStatus::Open)) {
             return Ok(());
         }
@@ -116,7 +118,8 @@ impl PrivateTablesReader {
             let private = self.read(ledger_secret.clone(), progress).await?;
             let decider = self.decider.clone();
             let secrets = private.secrets().clone();
-            // Stored first: the state must never hold tables that the next start cannot read.
+            // Store the secrets first, so that the state never contains tables that the node could not read after a
+            // restart.
             let stored = blocking(move || decider.secrets.store_recovered(&secrets)).await;
             stored.map_err(|why| why.message)?.map_err(|why| why.to_string())?;
             replica.adopt_private(private).await.map_err(|why| why.to_string())?;
@@ -134,10 +137,10 @@ impl PrivateTablesReader {
         let (sender, mut result) = oneshot::channel::<Result<PrivateTables, ReplicationError>>();
         let replica = self.executor.replica().clone();
         let counter = done.clone();
-        // No task of the runtime, since its end would wait for this.
+        // Use a dedicated thread instead of a runtime task, because runtime shutdown would wait for the task to finish.
         let read = move || {
             let read = replica.read_private(secret, &|seqno| counter.store(seqno, Relaxed));
-            // The node may be stopping.
+            // Sending fails if the node is stopping.
             let _ = sender.send(read);
         };
         std::thread::Builder::new()

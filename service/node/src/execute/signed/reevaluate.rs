@@ -1,5 +1,6 @@
-//! Resolves open proposals again after a change of the electorate or of the rules: a member joined, became active (D20), left or has
-//! another role, or the constitution or a setting changed. The ballots that exist may be sufficient then, and no further ballot may come.
+//! Re-evaluates open proposals after a change to the voting members or the rules: a member joins, becomes active (D20),
+//! leaves or changes role, or the constitution or a setting changes. The existing ballots may then be sufficient, and
+//! there may never be another ballot to trigger resolution.
 
 use std::{collections::HashMap, sync::atomic::Ordering::SeqCst, time::Duration};
 
@@ -18,9 +19,11 @@ use crate::{clock, execute::service::ResolvedAgain};
 
 const GOVERNANCE: &str = "public:ccf.gov.";
 
-/// Governance tables of the service that do not affect the resolution of proposals. Those of actions are named by the shipped
-/// constitution (`ownTable`). Another constitution may read any other table: each write to one has all open
-/// proposals resolved again. A table that is missing costs that time, and changes no decision.
+/// The service's governance tables that do not affect how proposals resolve. Tables that belong to an action are
+/// declared by the built-in constitution (`ownTable`) instead.
+///
+/// A custom constitution may read any other table, so a write to one of those re-evaluates all open proposals. Omitting
+/// a table from this list costs time, but changes no decision.
 const OTHERS: [&str; 8] = [
     tables::COSE_HISTORY,
     tables::COSE_RECENT_PROPOSALS,
@@ -32,18 +35,19 @@ const OTHERS: [&str; 8] = [
     tables::PROPOSALS_INFO,
 ];
 
-/// Rounds of resolution. An accepted proposal may change the electorate again; each round leaves fewer open proposals, unless new
-/// ones are created.
+/// Maximum number of re-evaluation rounds. An accepted proposal may change the voting members again, which requires
+/// another round. Each round leaves fewer open proposals, unless new ones are created.
 const MAX_ROUNDS: usize = 200;
 
-/// Attempts for a proposal while all script hosts are busy, and the pause after each.
+/// Maximum number of attempts to re-evaluate a proposal while all script hosts are busy. The attempts are `BUSY_PAUSE`
+/// apart.
 const MAX_BUSY: usize = 5;
 
 const BUSY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Returns the seqno of the last transaction after `known` that may have changed the electorate or the rules.
+/// Returns the seqno of the last transaction after `known` that may have changed the voting members or the rules.
 fn last_change(state: &State, known: u64) -> Option<u64> {
-    // There are tables for each contract, and a decision changes few. So their names are looked at last.
+    // Compare seqnos before table names. Each contract has its own tables, but a decision changes only a few of them.
     let changes = state
         .maps()
         .map(|(table, map)| (table, map.changed().seqno))
@@ -51,7 +55,7 @@ fn last_change(state: &State, known: u64) -> Option<u64> {
     changes.map(|(_, change)| change).max()
 }
 
-/// Returns whether the resolution of open proposals may depend on a table.
+/// Returns whether the resolution of open proposals may depend on `table`.
 fn affects_others(table: &str) -> bool {
     let Some(name) = table.strip_prefix(GOVERNANCE) else {
         return false;
@@ -62,7 +66,8 @@ fn affects_others(table: &str) -> bool {
     !OTHERS.contains(&table) && !own.any(|table| is_table(name, table))
 }
 
-/// Returns whether a table has the name that an action gives to it: one for all, or one for each contract.
+/// Returns whether a table name matches the name that an action declares. The declared name is either fixed or a
+/// per-contract template.
 fn is_table(name: &str, given: &str) -> bool {
     match given.split_once('{') {
         Some((prefix, _)) => name.starts_with(prefix),
@@ -70,8 +75,10 @@ fn is_table(name: &str, given: &str) -> bool {
     }
 }
 
-/// Returns the signer and the time of the signed request that a transaction recorded. Tables keep only the last request of each
-/// member: if it was overwritten, the last one of all members is returned, or `None` before the first.
+/// Returns the signer and creation time of the signed request that transaction `seqno` recorded.
+///
+/// The tables store only each member's latest request. If the request has been overwritten, the latest request from any
+/// member is used instead. Returns `None` if no request has been recorded yet.
 fn cause(state: &State, seqno: u64) -> Option<(String, i64)> {
     let last = |table: &str| state.iter(table).max_by_key(|(_, record)| record.written.seqno);
     let is_of = |record: &Versioned| record.written.seqno == seqno;
@@ -88,7 +95,7 @@ fn cause(state: &State, seqno: u64) -> Option<(String, i64)> {
     ))
 }
 
-/// Returns the base64 of a signed request in a record of `cose_history` or `members.acks`.
+/// Extracts the base64-encoded signed request from a `cose_history` or `members.acks` record.
 fn message(record: &Versioned) -> Option<String> {
     let record: Value = serde_json::from_slice(&record.value).ok()?;
     record
@@ -98,8 +105,8 @@ fn message(record: &Versioned) -> Option<String> {
 }
 
 impl Governance {
-    /// Resolves all open proposals again if the electorate or the rules have changed since the last time. A node does it at each start,
-    /// as it may have been stopped between a change and its consequences.
+    /// Re-evaluates all open proposals if the voting members or the rules have changed since the last run. Also runs at
+    /// startup, in case the node stopped between such a change and the re-evaluation.
     pub(crate) async fn resolve_open_again(&self, resolved_again: &ResolvedAgain) {
         self.resolve_due_again(resolved_again).await;
         let up_to = &resolved_again.up_to;
@@ -108,7 +115,7 @@ impl Governance {
             up_to.fetch_max(state.tx_id().seqno, SeqCst);
             return;
         }
-        // What follows may take long, and would keep the memory of an earlier state.
+        // Drop the state now, so that its memory is not retained during the potentially long work below.
         drop(state);
         let _turn = resolved_again.turn.lock().await;
         for _ in 0..MAX_ROUNDS {
@@ -125,7 +132,7 @@ impl Governance {
         }
     }
 
-    /// Adds the time that this primary has run to what waits for that.
+    /// Credits the time for which this primary has been running to the waiting periods that depend on running time.
     pub(crate) async fn add_running_time(&self, ran: Duration) {
         let seconds = i64::try_from(ran.as_secs()).unwrap_or(i64::MAX);
         let add = |tx: &mut Tx| {
@@ -137,7 +144,7 @@ impl Governance {
         }
     }
 
-    /// Decides the proposals whose waiting time has passed, with the last signed request.
+    /// Re-evaluates the proposals whose waiting period has ended, in the context of the most recent signed request.
     async fn resolve_due_again(&self, resolved_again: &ResolvedAgain) {
         let due = |state: State| {
             proposals::due(state, clock::now()).unwrap_or_else(|error| {
@@ -184,19 +191,19 @@ impl Governance {
     }
 }
 
-/// Cached previews.
+/// Maximum number of cached previews.
 const MAX_KNOWN: usize = 64;
 
-/// Longest cached preview, in bytes.
+/// Maximum size of a cached preview, in bytes.
 const MAX_REMEMBERED: usize = 256 << 10;
 
-/// Cache of previews of open proposals, valid until something in their read set changes.
+/// Caches previews of open proposals. An entry is valid until something in its read set changes.
 ///
-/// A preview runs scripts and costs its caller nothing. So only members may ask, one preview is computed at a time, and each
-/// member has one slot in the queue for it.
+/// A preview runs scripts at no cost to the caller. For that reason only members may request previews, only one is
+/// computed at a time, and each member has one slot in the preview queue.
 #[derive(Default)]
 pub(super) struct PreviewCache {
-    /// Held while a preview is computed, so that decisions can use the other script hosts.
+    /// Held while a preview is computed, so that the other script hosts stay available for decisions.
     pub(super) turn: tokio::sync::Mutex<()>,
     known: Mutex<HashMap<String, Known>>,
 }
@@ -207,7 +214,7 @@ struct Known {
 }
 
 impl PreviewCache {
-    /// Returns the cached preview of a proposal if it is valid on this state.
+    /// Returns a proposal's cached preview if it is still valid for `state`.
     pub(super) fn recall(&self, proposal: &str, state: &State) -> Option<Output> {
         let known = self.known.lock();
         known
@@ -294,7 +301,7 @@ mod tests {
             json!({ "cose_sign1_req": signed(3) }).to_string(),
         );
         assert_eq!(cause(&State::default(), 0), None);
-        // A ballot takes somebody in, who acknowledges later.
+        // A ballot admits a new member, who acknowledges the service state later.
         let taken_in = after(
             &after(&State::default(), &[decided("ada", 1)]),
             &[decided("birch", 2), asked],

@@ -1,4 +1,4 @@
-//! The sealing key of a protected node on its disk: encrypted under a key that the processor derives for the same guest alone.
+//! Stores a TEE node's sealing key on disk, encrypted with a key that the CPU derives only for the same guest.
 
 use std::{
     path::{Path, PathBuf},
@@ -13,18 +13,18 @@ use serde::{Deserialize, Serialize};
 
 use super::{IDENTITY, Keystore, KeystoreError};
 
-/// The file with the encrypted sealing key, and the inputs of the derived key in the clear.
+/// File that holds the encrypted sealing key and, in plaintext, the inputs for deriving the wrapping key.
 pub(super) const SEALED_KEY: &str = "sealing_key.sealed";
-/// The format of the file.
+/// Version of the sealed key file format.
 const FORMAT: u32 = 1;
 
-/// A key of the processor, which encrypts the sealing key.
+/// A CPU-derived key that encrypts the sealing key.
 pub(crate) struct WrappingKey {
     inputs: KeyInputs,
     key: AesKey,
 }
 
-/// The format of any version of the file.
+/// The `format` field alone, which can be read from any version of the sealed key file.
 #[derive(Deserialize)]
 struct FormatOnly {
     format: u32,
@@ -34,15 +34,15 @@ struct FormatOnly {
 #[serde(deny_unknown_fields)]
 struct Stored {
     format: u32,
-    /// In base64.
+    /// The encrypted sealing key, in base64.
     sealing_key: String,
-    /// As 16 hexadecimal digits.
+    /// The TCB version used for key derivation, as 16 hexadecimal digits.
     tcb: String,
     vmpl: u32,
 }
 
 impl WrappingKey {
-    /// Derives the key for these inputs.
+    /// Asks the CPU to derive the wrapping key for `inputs`.
     pub(crate) fn derive(processor: &dyn DerivedKeys, inputs: KeyInputs) -> Result<Self, KeystoreError> {
         let key = processor.derive(inputs)?;
         Ok(Self {
@@ -51,7 +51,7 @@ impl WrappingKey {
         })
     }
 
-    /// Stores a sealing key durably, in place of another one.
+    /// Encrypts `sealing_key` and stores it durably, replacing any previous sealing key.
     fn store(&self, disk: &dyn Disk, directory: &Path, sealing_key: &AesKey) -> Result<(), KeystoreError> {
         let sealed = self
             .key
@@ -90,8 +90,8 @@ impl Stored {
 }
 
 impl Keystore {
-    /// Creates the keystore of a node on SEV-SNP, which the same guest can open after a restart. Files that were sealed before are
-    /// unreadable from then on.
+    /// Creates the keystore for an SEV-SNP node, which the same guest can open again after a restart. Any previously
+    /// sealed files become unreadable.
     pub(crate) fn sealed(
         disk: Arc<dyn Disk>,
         directory: PathBuf,
@@ -102,10 +102,12 @@ impl Keystore {
         Self::begin(disk, directory, key, Some(wrapping.inputs))
     }
 
-    /// Opens the keystore of a node on SEV-SNP. The key is derived for the firmware of the start that has stored it.
+    /// Opens an SEV-SNP node's keystore. The wrapping key is derived for the firmware version under which the sealing
+    /// key was stored.
     ///
     /// # Errors
-    /// [`KeystoreError::NoKey`] if the sealing key was only in the memory of that start; [`KeystoreError::OtherGuest`].
+    /// Returns [`KeystoreError::NoKey`] if the sealing key existed only in the previous process's memory, or
+    /// [`KeystoreError::OtherGuest`] if this guest cannot decrypt it.
     pub(crate) fn unseal(
         disk: Arc<dyn Disk>,
         directory: PathBuf,
@@ -142,8 +144,8 @@ impl Keystore {
         })
     }
 
-    /// Encrypts the sealing key for the present firmware, if that has changed: a processor with older firmware cannot derive this
-    /// key.
+    /// Re-encrypts the sealing key for the current firmware version if that has changed, so that a CPU with older
+    /// firmware can no longer derive the wrapping key.
     pub(crate) fn renew(&mut self, wrapping: &WrappingKey) -> Result<(), KeystoreError> {
         if self.derived_from.is_some_and(|inputs| inputs != wrapping.inputs) {
             wrapping.store(&*self.disk, &self.directory, &self.key)?;

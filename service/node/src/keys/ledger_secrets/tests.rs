@@ -1,4 +1,4 @@
-//! Rekeys with keystore and ledger on one simulated disk, which fails or is rolled back at any point.
+//! Tests of rekeying with the keystore and ledger on one simulated disk, which can fail or be rolled back at any point.
 
 use std::{
     path::{Path, PathBuf},
@@ -34,7 +34,7 @@ fn explain(keystore: &Keystore, why: ReplicationError) -> NodeError {
     keystore.mismatch(&why).map_or_else(|| why.into(), NodeError::from)
 }
 
-/// The keys that are the same at each start.
+/// The keys that stay the same across simulated restarts.
 struct Keys {
     service: Vec<u8>,
     node: Vec<u8>,
@@ -75,7 +75,7 @@ impl Keys {
         SigningKey::from_pkcs8_der(&self.node).unwrap().public().id()
     }
 
-    /// The steps of a start that concern secrets and ledger, in their order.
+    /// Runs the startup steps that involve the ledger and its secrets, in the same order as a real node.
     async fn start(&self, disk: &SimDisk) -> Result<LedgerSecretStore, NodeError> {
         let keystore = keystore(disk)?;
         let StoredLedgerSecrets { secrets: kept, next } = keystore.ledger_secrets()?;
@@ -130,7 +130,7 @@ fn new_disk() -> SimDisk {
 fn put_record(tx: &mut Tx, previous: &Secret, next: &AesKey, next_version: Option<u64>) {
     let iv = crypto::random_bytes().unwrap();
     let sealed = PreviousSecret::seal((previous.version(), previous.key()), next, iv, None).unwrap();
-    // Decisions on secrets read the chain, so that concurrent rekeys conflict.
+    // Read the secret chain, as real rekey decisions do, so that concurrent rekeys conflict.
     tx.written(TABLE, &UNIT_KEY);
     let record = HistoricalSecret {
         next_version,
@@ -150,7 +150,7 @@ impl LedgerSecretStore {
         self.replica.state()
     }
 
-    /// Commits a rekey. Returns its transaction and the new secret; `None` if the disk has failed.
+    /// Commits a rekey and returns its transaction ID and the new secret, or `None` if the disk has failed.
     async fn rekey(&self) -> Option<(TxId, AesKey)> {
         let base = self.state();
         let around = self.for_decision(base.tx_id()).ok()?;
@@ -164,13 +164,13 @@ impl LedgerSecretStore {
         self.replica.submit(PendingTransaction::new(tx, [0; 32])).await
     }
 
-    /// Ends like a killed process.
+    /// Stops the replica as if the process had been killed.
     async fn end(self) {
         let _ = self.replica.stop().await;
     }
 }
 
-/// The acknowledged writes until the disk failed.
+/// The rekeys and writes that were acknowledged before the disk failed.
 #[derive(Default)]
 struct Answered {
     rekeys: Vec<(TxId, AesKey)>,
@@ -189,7 +189,7 @@ async fn work(keys: &Keys, disk: &SimDisk, life: u64, answered: &mut Answered) {
     secrets.end().await;
 }
 
-/// Runs one service through several power losses. Returns the lost write, if any.
+/// Runs one service through several power losses. The error describes any acknowledged write that was lost.
 async fn live(seed: u64, ignored: Option<&'static str>) -> Result<Answered, String> {
     let mut disk = new_disk();
     let keys = Keys::new();
@@ -266,7 +266,7 @@ fn every_answered_rekey_survives_power_losses() {
     );
 }
 
-/// A secret that is used before it is durable can be lost, with all transactions after the rekey.
+/// If a secret were used before it is durable, it could be lost along with every transaction after the rekey.
 #[test]
 fn the_secret_in_waiting_is_synced_before_it_is_used() {
     for what in ["content of a replaced file", "name of a replaced file"] {
@@ -289,7 +289,7 @@ async fn one_prepared_secret_serves_all_attempts() {
     }
     assert_eq!(disk.read(Path::new(FILE)).unwrap(), before, "attempts write nothing");
 
-    // The request was cancelled, so its outcome is not awaited.
+    // Simulate a cancelled request by submitting the rekey without waiting for its outcome.
     drop(
         tokio::time::timeout(
             std::time::Duration::ZERO,
@@ -306,7 +306,7 @@ async fn one_prepared_secret_serves_all_attempts() {
         seen.current.version() == 1,
         "what is decided on an older state is about the secret of then"
     );
-    // Decided on the older state: whatever the outcome of the first rekey, this one cannot follow it.
+    // This rekey is based on the older state, so it can commit only if the first rekey did not.
     let outcome = secrets.replica.submit(rekeying(&seen, base)).await;
     assert!(outcome.is_ok() != placed, "{outcome:?}");
     secrets.rekey().await.unwrap();
@@ -315,7 +315,7 @@ async fn one_prepared_secret_serves_all_attempts() {
     assert!(kept.secrets.contains(&first.next) && kept.next.is_some());
 }
 
-/// The disk is full when the next secret is to be stored: nothing is decided, and nothing is lost.
+/// If the disk is full when the next secret must be stored, no decision is made and nothing is lost.
 #[tokio::test]
 async fn a_secret_that_cannot_be_stored_is_not_used() {
     let disk = new_disk();
@@ -332,7 +332,7 @@ async fn a_secret_that_cannot_be_stored_is_not_used() {
     secrets.end().await;
 }
 
-/// The host replaces the file with one from another time.
+/// Simulates a host that replaces the ledger secrets file with a copy from a different point in time.
 #[tokio::test]
 async fn an_outdated_or_foreign_file_of_secrets_is_refused_by_name() {
     let mut disk = new_disk();
@@ -356,7 +356,7 @@ async fn an_outdated_or_foreign_file_of_secrets_is_refused_by_name() {
         assert!(named, "file {number}: {why}");
     }
     disk::write_atomically(&disk, Path::new(FILE), &good).unwrap();
-    // The secrets of another service, sealed with the same key.
+    // Try another service's secrets, sealed with the same sealing key.
     let elsewhere = new_disk();
     let key = disk.read(Path::new("/node/ledger.state/sealing.key")).unwrap();
     disk::write_atomically(&elsewhere, Path::new("/node/ledger.state/sealing.key"), &key).unwrap();

@@ -1,4 +1,5 @@
-//! The life of a service that loses its keys. Only scripts are replaced: every proposal is accepted.
+//! End-to-end tests of a service that loses its keys and is recovered. Only the script engine is mocked, and it accepts
+//! every proposal.
 
 use std::fs;
 
@@ -28,7 +29,8 @@ mod joining;
 
 const PRIVATE: &str = "test.private";
 
-/// Accepts every proposal, and opens the service with the identities that its arguments name.
+/// A mock script engine that accepts every proposal and opens the service with the identities given in the proposal's
+/// arguments.
 struct Accepting;
 
 impl Engine for Accepting {
@@ -58,7 +60,6 @@ impl Engine for Accepting {
     }
 }
 
-/// A running node.
 struct Running {
     ready: Ready,
     dispatcher: Arc<Dispatcher>,
@@ -133,7 +134,7 @@ impl Running {
         self.send("GET", path, Vec::new()).await
     }
 
-    /// Sends a request that the member has signed, and returns its successful response.
+    /// Sends a request signed by the test member, asserts that it succeeds and returns the response body.
     async fn sign(&self, fixture: &Fixture, kind: &str, path: &str, payload: &Value) -> Value {
         let message = cose::sign_governance(
             &fixture.member.0,
@@ -146,7 +147,7 @@ impl Running {
         let message = message.unwrap();
         let path = format!("/gov/{path}?api-version=2024-07-01");
         let (mut status, mut body) = self.send("POST", &path, message.clone()).await;
-        // On a busy machine the nodes may elect another primary meanwhile.
+        // Retry while there is no primary, because the nodes may hold an election on a busy machine.
         for _ in 0..100 {
             if body["error"]["code"] != "PrimaryNotFound" {
                 break;
@@ -172,7 +173,8 @@ impl Running {
         .await;
     }
 
-    /// Has the member open the service. `previous` is its certificate before a recovery.
+    /// Opens the service with a proposal from the test member. `previous` is the service certificate from before a
+    /// recovery.
     async fn open(&self, fixture: &Fixture, previous: Option<&Certificate>) {
         let next = self.certificate().await.to_pem();
         let arguments =
@@ -227,7 +229,6 @@ impl Running {
         serde_json::from_value(body).unwrap()
     }
 
-    /// Waits until the application is open.
     async fn wait_until_open(&self) {
         for _ in 0..600 {
             if self.get("/node/ready/app").await.0 == 204 {
@@ -242,14 +243,14 @@ impl Running {
     }
 }
 
-/// Returns the id of the member.
+/// Returns the test member's ID.
 fn id(fixture: &Fixture) -> String {
     Certificate::from_pem(&fs::read_to_string(fixture.path("member0.pem")).unwrap())
         .unwrap()
         .id()
 }
 
-/// Recovers the service of which only the ledger is left, up to the vote of its members.
+/// Deletes everything except the ledger, then recovers the service up to the point where it waits for recovery shares.
 async fn recover_until_shares(fixture: &Fixture, earlier: &Certificate) -> Running {
     fs::remove_dir_all(fixture.state("")).unwrap();
     let node = Running::start(fixture).await;
@@ -265,7 +266,7 @@ async fn recover_until_shares(fixture: &Fixture, earlier: &Certificate) -> Runni
     node
 }
 
-/// Recovers the service, and has the member submit its share.
+/// Recovers the service fully, including submitting the test member's recovery share.
 async fn recover(fixture: &Fixture, earlier: &Certificate) -> Running {
     let node = recover_until_shares(fixture, earlier).await;
     node.submit_share(fixture).await;
@@ -307,7 +308,7 @@ async fn a_service_without_keys_is_recovered_with_shares() {
     let changed = node.write(PRIVATE, "changed").await;
     node.stop().await;
 
-    // The configuration stays as it is.
+    // Restart without changing the `Recover` configuration.
     let node = Running::start(&fixture).await;
     assert_eq!(
         (node.certificate().await, node.read(PRIVATE).as_deref()),
@@ -340,7 +341,7 @@ async fn a_service_without_keys_is_recovered_with_shares() {
     node.stop().await;
 }
 
-/// The members would have to vote and submit their shares again after a restart.
+/// Recovery retries in place, because the members would have to vote and submit their shares again after a restart.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recovery_continues_once_a_damaged_file_is_replaced() {
     let mut fixture = Fixture::new();

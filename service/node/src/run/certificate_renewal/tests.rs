@@ -64,14 +64,14 @@ impl World {
         }
     }
 
-    /// Restarts the node.
+    /// Restarts the node with its clock set to `now`.
     async fn again(self, now: i64) -> Self {
         self.replica.stop().await.unwrap();
         drop(self.lock);
         Self::at(self.fixture, now).await
     }
 
-    /// Writes a change as a vote would.
+    /// Commits a change directly, as an accepted proposal would.
     async fn write(&self, change: impl FnOnce(&mut Tx)) -> TxId {
         let mut tx = Tx::new(self.replica.state());
         change(&mut tx);
@@ -107,7 +107,7 @@ impl World {
         fs::read_to_string(self.fixture.path(name)).unwrap()
     }
 
-    /// Returns the certificate in the signature after a transaction.
+    /// Commits a transaction and returns the node certificate from the signature that covers it.
     async fn signs_with(&self) -> Option<String> {
         let id = self.write(|tx| tx.put("public:x", "k", "v")).await;
         let replica = self.replica.clone();
@@ -175,11 +175,10 @@ async fn d38_a_voted_service_certificate_is_presented_and_survives_a_restart() {
     world.renewer.apply_ledger();
     assert_eq!(world.current().service, voted);
     assert_eq!(world.file("service_cert.pem"), voted.to_pem());
-    // The endorsed certificate of the node stays: its issuer has the same name and key.
+    // The node's endorsed certificate remains valid, because its issuer still has the same name and key.
     world.current().endorsed.verify_issued_by(&voted).unwrap();
 
-    // The keystore holds the certificate from before the vote, as if the host had restored it: the ledger is
-    // authoritative.
+    // Restore the keystore from before the vote, as a host might. The certificate in the ledger must take precedence.
     fs::write(world.fixture.state("identity.sealed"), keystore).unwrap();
     let world = world.again(NOW + 2 * DAY).await;
     assert_eq!(world.current().service, voted);
@@ -238,7 +237,7 @@ async fn d38_a_node_renews_its_certificate_in_time_and_as_long_as_the_members_al
     assert_eq!(world.signs_with().await, Some(second.to_pem()));
     second.verify_issued_by(&world.current().service).unwrap();
 
-    // Long after its expiry, and with a shorter maximum validity.
+    // Renew again long after the certificate has expired, with a shorter maximum validity period.
     let settings = ServiceConfiguration {
         maximum_node_certificate_validity_days: Some(10),
         ..Default::default()
@@ -313,7 +312,7 @@ async fn d38_a_certificate_that_the_members_renewed_is_not_renewed_again() {
     );
 }
 
-/// A machine boots with a wrong clock, which is put right soon after.
+/// Covers a machine that boots with a wrong clock, which is corrected soon after.
 #[tokio::test]
 async fn d38_a_start_keeps_a_good_certificate() {
     let world = World::new().await;
@@ -355,7 +354,7 @@ async fn d38_a_certificate_of_the_future_is_due_as_soon_as_the_clock_is_right() 
     assert_eq!(world.ledger_has().not_before(), valid_from(NOW));
 }
 
-/// Clients whose clocks are slightly behind connect to a node that was created or started just now.
+/// Clients with slightly slow clocks must be able to connect to a node that has only just been created or started.
 #[tokio::test]
 async fn d38_new_certificates_are_valid_for_clocks_that_are_behind() {
     let world = World::new().await;
@@ -369,8 +368,8 @@ async fn d38_new_certificates_are_valid_for_clocks_that_are_behind() {
     }
 }
 
-/// The host sets the clock ahead and corrects it later. Without a replacement, clients would reject the node until the
-/// wrong time.
+/// The host sets the clock ahead and later corrects it. Unless the certificate is replaced, clients would reject the
+/// node until that future date.
 #[tokio::test]
 async fn d38_a_certificate_of_a_clock_that_was_ahead_is_replaced() {
     let mut world = World::new().await;
@@ -387,7 +386,7 @@ async fn d38_a_certificate_of_a_clock_that_was_ahead_is_replaced() {
     assert_eq!(world.ledger_has().not_before(), valid_from(now), "and stays");
 }
 
-/// Its members may take longer than the certificate of the node is valid.
+/// Members may take longer to complete a recovery than the node certificate is valid for.
 #[tokio::test]
 async fn d38_a_node_renews_its_certificate_during_a_recovery() {
     let mut fixture = Fixture::new();
@@ -467,7 +466,7 @@ async fn d38_expiry_is_announced_in_time() {
     );
 }
 
-/// Returns whether a client that trusts only `root`, and builds on webpki, accepts the node.
+/// Returns whether a webpki-based client that trusts only `root` accepts the certificate chain.
 fn accepts(root: &Certificate, chain: &[Vec<u8>], now: i64) -> bool {
     let der = |one: &Vec<u8>| CertificateDer::from(one.clone());
     let mut roots = RootCertStore::empty();

@@ -1,4 +1,4 @@
-//! The keys of an issuer, by its discovery document (OpenID Connect Discovery 1.0, section 4).
+//! Finds a token issuer's keys through its discovery document (OpenID Connect Discovery 1.0, section 4).
 
 use governance::jwt::{is_published_by, other_version};
 use protocol::JsonFields;
@@ -18,19 +18,20 @@ impl Documents for Fetcher {
     }
 }
 
-/// The members of the discovery document that are used.
+/// The fields of a discovery document that cgs uses.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Discovered {
-    /// The `iss` claim of its tokens.
+    /// The `iss` claim in the issuer's tokens.
     pub(super) issuer: String,
-    /// The URL of its JSON Web Key Set.
+    /// The URL of the issuer's JSON Web Key Set.
     pub(super) jwks_uri: String,
 }
 
-/// Returns the name that an issuer gives itself, and its JSON Web Key Set.
+/// Returns the issuer name from an issuer's discovery document, and its JSON Web Key Set.
 ///
-/// Entra has a document and a set for each version of its tokens, and validators need both (MicrosoftDocs/entra-docs,
-/// `docs/identity-platform/access-tokens.md`). Those of the version that the members have not named can be missing.
+/// Microsoft Entra publishes a separate document and key set for each token version, and validators need both
+/// (MicrosoftDocs/entra-docs, `docs/identity-platform/access-tokens.md`). Failing to fetch the version that the members
+/// did not specify is not an error.
 pub(super) async fn keys_of(issuer: &str, documents: &impl Documents) -> Result<(String, Value), Failure> {
     let (name, mut keys) = keys_at(issuer, documents).await?;
     if let Some(other) = other_version(issuer) {
@@ -60,7 +61,7 @@ async fn keys_at(issuer: &str, documents: &impl Documents) -> Result<(String, Va
     Ok((found.issuer, keys))
 }
 
-/// Adds the keys of another set whose ids are not known yet.
+/// Adds to `keys` each key from `more` whose key ID is not already present.
 fn add(keys: &mut Value, more: &Value) {
     let Some(keys) = keys.get_mut("keys").and_then(Value::as_array_mut) else {
         return;
@@ -83,7 +84,8 @@ fn document_url(issuer: &str) -> Result<String, String> {
     ))
 }
 
-/// Reads the document. Its issuer must be the one that was asked, and the keys must be at an https URL.
+/// Parses a discovery document. The document must belong to the issuer `asked`, and its `jwks_uri` must be an https
+/// URL.
 fn read(asked: &str, document: &Value) -> Result<Discovered, String> {
     let issuer = text(document, "issuer")?;
     if !is_published_by(asked, issuer) {
@@ -101,7 +103,7 @@ fn read(asked: &str, document: &Value) -> Result<Discovered, String> {
     })
 }
 
-/// Reads a string of limited length, since it may be logged.
+/// Reads a string field from a discovery document. The length is limited because the value may be logged.
 fn text<'a>(document: &'a Value, name: &str) -> Result<&'a str, String> {
     let text = document.text(name).filter(|text| text.len() <= MAX_URL_BYTES);
     text.ok_or_else(|| format!("{name} in the discovery document must be a string of at most {MAX_URL_BYTES} bytes"))
@@ -117,7 +119,7 @@ mod tests {
 
     use super::*;
 
-    /// Documents by their URLs.
+    /// A mock document source that maps URLs to documents.
     struct Canned(BTreeMap<&'static str, Value>);
 
     impl Documents for Canned {
@@ -129,8 +131,8 @@ mod tests {
         }
     }
 
-    /// Documents that Entra publishes for a tenant (MicrosoftDocs/entra-docs, `docs/identity-platform/access-tokens.md`): only the keys of
-    /// version 2.0 name their issuer.
+    /// Returns the documents that Microsoft Entra publishes for a tenant (MicrosoftDocs/entra-docs,
+    /// `docs/identity-platform/access-tokens.md`). Only the version 2.0 keys specify their issuer.
     fn entra() -> Canned {
         Canned(BTreeMap::from([
             (

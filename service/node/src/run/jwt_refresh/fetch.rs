@@ -1,4 +1,4 @@
-//! Fetches JSON from the issuers of tokens, and only from addresses that an issuer may name.
+//! Fetches JSON from token issuers, connecting only to IP addresses that are allowed for the issuer.
 
 mod allowed_addresses;
 
@@ -25,7 +25,7 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 pub(super) use allowed_addresses::Chosen;
 use allowed_addresses::allowed_addresses;
 
-/// Timeout from name resolution to the last byte of the response.
+/// Timeout for a whole fetch, from name resolution to the last byte of the response.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum size of a response body, in bytes.
@@ -34,18 +34,18 @@ const MAX_BODY: usize = 1 << 20;
 /// Maximum size of the response headers, in bytes.
 const MAX_HEAD: usize = 64 << 10;
 
-/// The media types of discovery documents and key sets (RFC 7517 section 8.5.1). The API server of Kubernetes refuses requests for its
-/// keys that name the first one only.
+/// The media types of discovery documents and key sets (RFC 7517 section 8.5.1). The Kubernetes API server rejects key
+/// requests that accept only `application/json`.
 const ACCEPTED: &str = "application/json, application/jwk-set+json";
 
-/// Maximum number of certificates in a bundle.
+/// Maximum number of certificates in a CA bundle.
 const MAX_CERTIFICATES: usize = 512;
 
-/// The reason why nothing was fetched.
+/// The reason why a fetch failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Failure {
     pub(super) why: String,
-    /// Shortest pause before the next request, as the server asks for it (RFC 9110 section 10.2.3).
+    /// The minimum delay before the next request, from the server's `Retry-After` header (RFC 9110 section 10.2.3).
     pub(super) retry_after: Option<Duration>,
 }
 
@@ -55,14 +55,14 @@ impl From<String> for Failure {
     }
 }
 
-/// Fetches JSON over TLS, without redirects and proxies.
+/// Fetches JSON over TLS, without following redirects or using proxies.
 pub(super) struct Fetcher {
     tls: Arc<ClientConfig>,
     timeout: Duration,
 }
 
 impl Fetcher {
-    /// Creates a fetcher that trusts the certificates of the bundle and nothing else.
+    /// Creates a fetcher that trusts only the certificates in `bundle`.
     pub(super) fn trusting(bundle: &Bundle) -> Result<Self, String> {
         let wrong = |why: String| format!("the CA bundle {:?} cannot be used: {why}", bundle.name);
         let certificates = crypto::certificates_from_pem(&bundle.text).map_err(|why| wrong(why.to_string()))?;
@@ -92,7 +92,7 @@ impl Fetcher {
         })
     }
 
-    /// Fetches the JSON at an https URL. Errors name the URL and repeat nothing of the response.
+    /// Fetches the JSON document at an https URL. Error messages include the URL but none of the response content.
     pub(super) async fn get(&self, url: &str, chosen: Chosen) -> Result<Value, Failure> {
         let target = Target::of(url)?;
         let fetched = match timeout(self.timeout, self.exchange(&target, chosen)).await {
@@ -114,7 +114,7 @@ impl Fetcher {
             .handshake(TokioIo::new(stream))
             .await
             .map_err(|why| root_cause(&why))?;
-        // Dropping the future drops the connection too.
+        // The connection runs in a `JoinSet`, so that dropping this future also closes the connection.
         let mut driver = JoinSet::new();
         driver.spawn(connection);
         let response = sender
@@ -140,7 +140,8 @@ impl Fetcher {
     }
 }
 
-/// Describes a TLS error. A common mistake in generating certificates has an obscure name.
+/// Formats a TLS error, with an explanation for the obscure `CaUsedAsEndEntity`, which results from a common mistake in
+/// generating certificates.
 fn explain(why: &str) -> String {
     if !why.contains("CaUsedAsEndEntity") {
         return format!("TLS: {why}");
@@ -172,12 +173,12 @@ async fn read(response: Response<Incoming>) -> Result<Bytes, Failure> {
     })
 }
 
-/// Returns whether two https URLs name the same host.
+/// Returns whether two https URLs have the same host.
 pub(super) fn same_host(one: &str, other: &str) -> Result<bool, String> {
     Ok(Target::of(one)?.host.eq_ignore_ascii_case(&Target::of(other)?.host))
 }
 
-/// The target of a request: address, server name and URI.
+/// A parsed https URL: the host and port to connect to, the TLS server name and the request URI.
 struct Target {
     uri: Uri,
     host: String,
@@ -213,7 +214,7 @@ impl Target {
         let request = Request::get(path)
             .header(header::HOST, host)
             .header(header::ACCEPT, ACCEPTED)
-            // A server that is told no encoding may choose any (RFC 9110 section 12.5.3).
+            // Without this header, the server may choose any content encoding (RFC 9110 section 12.5.3).
             .header(header::ACCEPT_ENCODING, "identity")
             .header(header::CONNECTION, "close");
         request.body(Empty::new()).map_err(|why| why.to_string())

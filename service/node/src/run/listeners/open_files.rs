@@ -8,13 +8,13 @@ use crate::{
     config::{ConfigError, Network},
 };
 
-/// Open files for ledger, raft log, script hosts and runtime.
+/// Number of file descriptors reserved for the ledger, the Raft log, the script hosts and the runtime.
 const RESERVE: u64 = 128;
 
-/// Raises the limit of this process to the number of configured sessions and the reserve.
+/// Raises this process's limit on open files to cover the configured sessions plus the reserve.
 ///
 /// # Errors
-/// [`ConfigError::Field`] if the operating system does not allow it.
+/// Returns [`ConfigError::Field`] if the operating system does not allow that limit.
 pub(crate) fn raise_file_limit(network: &Network) -> Result<(), ConfigError> {
     let limit = getrlimit(Resource::Nofile);
     let needed = needed(network);

@@ -6,10 +6,10 @@ use prometheus_client::{collector::Collector, encoding::DescriptorEncoder};
 
 use super::{HAS_PRIMARY, Page};
 
-/// Clock ticks per second in `/proc/self/stat`: 100 on all architectures of Linux.
+/// Clock ticks per second in `/proc/self/stat`, which is 100 on all Linux architectures.
 const TICKS: f64 = 100.0;
 
-/// Metrics of the process, under the standard names of Prometheus clients. Unreadable values are omitted.
+/// Collects process metrics under the standard Prometheus client names. Values that cannot be read are omitted.
 #[derive(Debug)]
 pub(super) struct Process {
     /// Whether the node serves requests.
@@ -55,20 +55,20 @@ impl Collector for Process {
     }
 }
 
-/// Reads a line like `VmRSS:  12 kB`, in bytes.
+/// Finds a line such as `VmRSS:  12 kB` and returns its value in bytes.
 fn kilobytes(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
     line.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1024)
 }
 
-/// Reads the soft limit in a line like `Max open files   1024   4096   files`.
+/// Returns the soft limit from a line such as `Max open files   1024   4096   files`.
 fn descriptors(text: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix("Max open files"))?;
     line.split_whitespace().next()?.parse().ok()
 }
 
-/// Reads a numbered field of `/proc/self/stat` (proc_pid_stat(5)). The second field is a name that may contain any
-/// character.
+/// Returns a numbered field of `/proc/self/stat` (proc_pid_stat(5)). Counting starts after the second field, a process
+/// name that may contain any character.
 fn field(text: &str, number: usize) -> Option<f64> {
     let (_, rest) = text.rsplit_once(')')?;
     rest.split_whitespace().nth(number.checked_sub(3)?)?.parse().ok()

@@ -17,7 +17,7 @@ use crate::{
     server::http::{Counts, HttpInterface},
 };
 
-/// Metrics that are read when the page is requested.
+/// Collects the service metrics that are read at scrape time.
 pub(super) struct Scrape {
     pub(super) service: NodeService,
     pub(super) interfaces: Vec<Arc<HttpInterface>>,

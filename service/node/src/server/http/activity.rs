@@ -14,50 +14,53 @@ use tokio::sync::oneshot;
 
 use super::{HttpInterface, SMALL_RESPONSE};
 
-/// Time for reading a long response, and a second more for each [`SLOW_CLIENT_BYTES_PER_SECOND`] of it.
+/// Base time allowed for a client to read a large response. One second is added for every
+/// [`SLOW_CLIENT_BYTES_PER_SECOND`] bytes in the response.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
-/// The slowest accepted reading speed of clients.
+/// The slowest rate at which a client may read a response.
 const SLOW_CLIENT_BYTES_PER_SECOND: usize = 64 << 10;
 
-/// The activity of a session, which decides whether it is idle.
+/// Tracks a session's activity, in order to determine whether the session is idle.
 #[derive(Debug, Default)]
 pub(super) struct Activity {
     /// Number of requests received, modulo 2^32.
     begun: AtomicU32,
-    /// Number of requests answered, modulo 2^32.
+    /// Number of requests responded to, modulo 2^32.
     answered: AtomicU32,
-    /// Read deadlines of long responses that are not read completely.
+    /// Read deadlines for the large responses that the client has not finished reading.
     unread: Mutex<Vec<tokio::time::Instant>>,
-    /// Whether the session has to end, so that nothing more is waited for.
+    /// Whether the session must close without waiting for anything further.
     pub(super) ending: AtomicBool,
-    /// Whether the response in progress ends only with its client. Sessions of HTTP/1.1 have one response at a time.
+    /// Whether the response in progress is a stream that ends only when the client disconnects. One flag is enough
+    /// because an HTTP/1.1 session has one response at a time.
     pub(super) following: AtomicBool,
 }
 
 impl Activity {
-    /// Counts a request until the returned guard is dropped.
+    /// Counts a request as in progress until the returned guard is dropped.
     pub(super) fn begin(self: &Arc<Self>) -> Busy {
         self.begun.fetch_add(1, Relaxed);
         Busy(self.clone())
     }
 
-    /// Returns whether a long response is past its read deadline; `None` if all are read.
+    /// Returns whether any large response has passed its read deadline, or `None` if no large response is unread.
     fn is_late(&self) -> Option<bool> {
         let now = tokio::time::Instant::now();
         self.unread.lock().iter().map(|until| *until <= now).max()
     }
 }
 
-/// A request in progress.
+/// A guard that marks a request as in progress.
 pub(super) struct Busy(Arc<Activity>);
 
 impl Busy {
-    /// Marks the response as one that ends only with its client.
+    /// Marks the response as a stream that ends only when the client disconnects.
     pub(super) fn follow(&self) {
         self.0.following.store(true, Relaxed);
     }
 
-    /// Returns the response body. A long one counts as unread until its last bytes are sent.
+    /// Finishes the request and returns the response body. A large body is tracked as unread until its last bytes have
+    /// been sent.
     pub(super) fn answered(self, answer: Bytes) -> Bytes {
         if answer.len() <= SMALL_RESPONSE {
             return answer;
@@ -73,7 +76,7 @@ impl Busy {
     }
 }
 
-/// A response body that its client has not read completely.
+/// A response body that the client has not finished reading.
 struct Unread {
     answer: Bytes,
     until: tokio::time::Instant,
@@ -102,7 +105,8 @@ impl Drop for Busy {
     }
 }
 
-/// The open sessions of an interface. Locked only when a session starts or ends, and a few times a minute.
+/// An interface's open sessions. The lock is taken only when a session opens or closes, and for the idle check a few
+/// times a minute.
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
     open: Mutex<Open>,
@@ -123,17 +127,17 @@ struct OpenSession {
     since: Instant,
 }
 
-/// An open session, counted until it is dropped.
+/// An open session, which counts against the interface's limits until it is dropped.
 pub(super) struct Session {
     pub(super) activity: Arc<Activity>,
-    /// Signals that the session has to end.
+    /// Signals that the session must close.
     pub(super) end: oneshot::Receiver<()>,
-    /// Whether the session exceeds the soft limit: it is answered with 503 and closed.
+    /// Whether the session exceeds the soft limit, in which case it receives a 503 response and is closed.
     pub(super) surplus: bool,
     pub(super) place: Place,
 }
 
-/// The registration of a session.
+/// A guard that keeps a session registered with its interface until it is dropped.
 pub(super) struct Place {
     id: u64,
     sessions: Arc<Sessions>,
@@ -148,7 +152,7 @@ impl Drop for Place {
 }
 
 impl Sessions {
-    /// Registers a new session; `None` above the hard limit.
+    /// Registers a new session, or returns `None` if the hard limit has been reached.
     pub(super) fn enter(self: &Arc<Self>, interface: &Arc<HttpInterface>) -> Option<Session> {
         let permit = interface.admit_session()?;
         let activity = Arc::new(Activity::default());
@@ -157,7 +161,7 @@ impl Sessions {
         let id = open.next;
         open.next += 1;
         if open.stopping {
-            // The session will receive the signal when it starts.
+            // The server is stopping, so signal the session to close as soon as it starts.
             let _ = send.send(());
         } else {
             let entry = OpenSession {
@@ -183,8 +187,8 @@ impl Sessions {
         })
     }
 
-    /// Ends sessions without a request for `timeout`, and those whose clients do not read their responses. A session
-    /// with a request in progress, or whose client still reads, is not idle.
+    /// Closes sessions that have had no request for `timeout`, and sessions whose clients have missed a read deadline.
+    /// A session is not idle while it has a request in progress or its client is still reading.
     pub(super) fn end_idle(&self, timeout: Duration) {
         let now = Instant::now();
         let mut open = self.open.lock();
@@ -195,13 +199,13 @@ impl Sessions {
             .collect();
         for id in idle {
             if let Some(entry) = open.sessions.remove(&id) {
-                // The session may have ended by itself.
+                // Sending fails if the session has already closed.
                 let _ = entry.end.send(());
             }
         }
     }
 
-    /// Ends all sessions, and new ones immediately.
+    /// Closes all sessions. Any session opened afterwards is closed immediately.
     pub(super) fn end_all(&self) {
         let mut open = self.open.lock();
         open.stopping = true;

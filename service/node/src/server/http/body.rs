@@ -9,16 +9,16 @@ use limiter::{Exceeded, Limiter, Permit};
 /// Timeout for receiving a request body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// An error in receiving a request body.
+/// The reason why a request body could not be received.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum NoBody {
-    /// The body exceeds the limit.
+    /// The body exceeds the size limit.
     TooLarge,
     /// The body did not arrive in time.
     Late,
     /// The connection was closed, or the body is malformed.
     Broken,
-    /// Other requests hold the memory of the interface.
+    /// Other requests have exhausted the interface's request memory.
     NoMemory(Exceeded),
 }
 
@@ -28,12 +28,13 @@ impl From<Exceeded> for NoBody {
     }
 }
 
-/// Reads a body of at most `limit` bytes. The permit stands for its memory until the request is answered.
+/// Reads a request body of at most `limit` bytes. The returned permit accounts for the body's memory, and must be held
+/// until the response is sent.
 pub(super) async fn read(mut body: Incoming, limit: u64, memory: &Limiter) -> Result<(Bytes, Option<Permit>), NoBody> {
     if body.is_end_stream() {
         return Ok((Bytes::new(), None));
     }
-    // Refuses a body by its `content-length`, before a client with `expect: 100-continue` sends it.
+    // Reject an oversized body by its `content-length`, before a client that uses `expect: 100-continue` sends it.
     if body.size_hint().lower() > limit {
         return Err(NoBody::TooLarge);
     }
@@ -69,7 +70,7 @@ async fn collect(
     Ok((whole.freeze(), held.permit))
 }
 
-/// Returns the next data frame; trailers are skipped.
+/// Returns the next data frame, skipping trailers.
 async fn next(body: &mut Pin<&mut Incoming>) -> Result<Option<Bytes>, NoBody> {
     while let Some(frame) = body.frame().await {
         if let Ok(data) = frame.map_err(|_| NoBody::Broken)?.into_data() {
@@ -87,7 +88,8 @@ fn within(bytes: usize, limit: u64) -> Result<(), NoBody> {
     }
 }
 
-/// Returns the announced length, at most what needs no permit.
+/// Returns the initial buffer capacity: the first frame plus the announced remaining length, with the latter capped at
+/// the size that needs no permit.
 fn capacity(body: &Pin<&mut Incoming>, first: usize) -> usize {
     first
         + usize::try_from(body.size_hint().lower())
@@ -95,14 +97,16 @@ fn capacity(body: &Pin<&mut Incoming>, first: usize) -> usize {
             .min(BodyMemory::STEP)
 }
 
-/// Memory of a body, which grows with what has arrived: a client that announces much and sends little holds little.
+/// The memory reservation for a request body. It grows as data arrives, so a client that announces a large body but
+/// sends little reserves little.
 struct BodyMemory<'a> {
     limiter: &'a Limiter,
     permit: Option<Permit>,
 }
 
 impl BodyMemory<'_> {
-    /// Bytes by which it grows. The first ones need no permit, so small bodies find their way beside large ones.
+    /// Granularity of the reservation, in bytes. The first step needs no permit, so small bodies are accepted even when
+    /// large bodies have exhausted the memory.
     const STEP: usize = 16 << 10;
 
     fn grow_to(&mut self, bytes: usize) -> Result<(), Exceeded> {

@@ -1,4 +1,4 @@
-//! One connection: TLS, the version of HTTP, and the requests of the session.
+//! Handles one connection: the TLS handshake, HTTP version detection and the session's requests.
 
 use std::{
     convert::Infallible,
@@ -35,36 +35,35 @@ use super::{
 };
 use crate::{config::HttpLimits, server::tls::ClientCertificate};
 
-/// Timeout of a TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a session may take to end gracefully.
+/// Time allowed for a session to close gracefully.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(3);
 
-/// How long an HTTP/2 session above the soft limit may receive its 503 responses. An HTTP/1.1 session ends with its
-/// first response.
+/// Time for which an HTTP/2 session over the soft limit stays open to receive its 503 responses. An HTTP/1.1 session
+/// closes after its first response.
 const SURPLUS_GRACE: Duration = Duration::from_secs(1);
 
-/// Maximum size of all headers of a request, in bytes.
+/// Maximum total size of a request's headers, in bytes.
 const MAX_HEADER_BYTES: usize = 128 << 10;
 
-/// HTTP/2: initial flow control window of a connection, unless the window of a stream is larger.
+/// Initial HTTP/2 flow control window for a connection, unless the stream window is larger.
 const CONNECTION_WINDOW: u32 = 1 << 20;
 
-/// Number of headers that are read beyond the limit, so that the refusal can name the limit.
+/// Number of headers that are parsed beyond the configured limit, so that the error response can state the limit.
 const EXCESS_HEADERS: usize = 64;
 
-/// Headers up to this size need no reservation of memory.
+/// A request head of up to this many bytes needs no memory reservation.
 const UNRESERVED_BYTES: usize = 4 << 10;
 
-/// Serves one accepted connection until it ends.
+/// Serves one accepted connection until it closes.
 pub(super) async fn run<H: HttpHandler>(
     stream: TcpStream,
     tls: Option<TlsAcceptor>,
     session: Session,
     handler: Arc<H>,
 ) {
-    // Otherwise a small response could wait for the acknowledgement of the previous one (Nagle's algorithm).
+    // Disable Nagle's algorithm, which could delay a small response until the previous response is acknowledged.
     let _ = stream.set_nodelay(true);
     let Some(tls) = tls else {
         return serve(stream, None, None, session, handler).await;
@@ -89,7 +88,7 @@ fn client_certificate(stream: &TlsStream<TcpStream>) -> crypto::Result<Option<Cl
         .transpose()
 }
 
-/// Detects the HTTP version and serves the connection. `http2` is the result of ALPN, if any.
+/// Detects the HTTP version and serves the connection. `http2` is the ALPN result, if there was one.
 async fn serve<S, H>(
     mut stream: S,
     certificate: Option<ClientCertificate>,
@@ -204,7 +203,7 @@ where
     }
 }
 
-/// The state that the requests of a session share.
+/// State shared by all requests in a session.
 struct SessionHandler<H> {
     handler: Arc<H>,
     peer: Arc<Peer>,
@@ -224,11 +223,12 @@ impl<H: HttpHandler> SessionHandler<H> {
             Err(exceeded) => return Ok(self.refuse_and_close(exceeded.into(), version, form)),
         };
         let response = match self.receive(request).await {
-            // The memory of the request is released after its response.
+            // Hold the request's memory permits until the handler has responded.
             Ok((request, _taken)) => self.handler.answer(request).await,
             Err(error) => self.refuse_and_close(error, version, form),
         };
-        // The answer to `HEAD` has the headers of that to `GET` alone. With HTTP/2, a body would be an error of the protocol.
+        // A response to `HEAD` has the same headers as for `GET`, but no body. In HTTP/2, a body would be a protocol
+        // error.
         let response = if is_head {
             response.map(|_| Answer::whole(Bytes::new()))
         } else {
@@ -237,7 +237,7 @@ impl<H: HttpHandler> SessionHandler<H> {
         Ok(response.map(|answer| answer.to(busy)))
     }
 
-    /// Receives a request with its body, and reserves their memory, unless a limit is exceeded.
+    /// Reads a request and its body and reserves memory for both. Fails if any limit is exceeded.
     async fn receive(&self, request: hyper::Request<Incoming>) -> Result<(HttpRequest, [Option<Permit>; 2])> {
         if self.surplus {
             let text = "Service is currently busy and unable to serve new connections";
@@ -288,7 +288,8 @@ impl<H: HttpHandler> SessionHandler<H> {
         }
     }
 
-    /// Refuses a request and closes an HTTP/1.1 connection, since the rest of the request was not read.
+    /// Builds an error response that also closes an HTTP/1.1 connection, because the rest of the request has not been
+    /// read.
     fn refuse_and_close(&self, error: ApiError, version: Version, form: ErrorForm) -> HttpResponse {
         let error = if version >= Version::HTTP_2 {
             error
@@ -301,10 +302,10 @@ impl<H: HttpHandler> SessionHandler<H> {
 
 // Headers.
 
-/// Checks the number and sizes of the headers.
+/// Checks the number and sizes of a request's headers.
 ///
 /// # Errors
-/// 431 with the texts of the reference.
+/// Returns 431, with the same messages as Azure CGS.
 fn check_headers(headers: &HeaderMap, limits: &HttpLimits) -> Result {
     if headers.len() > limits.max_headers_count {
         return Err(too_large(format!(
@@ -330,7 +331,7 @@ fn check_headers(headers: &HeaderMap, limits: &HttpLimits) -> Result {
     Ok(())
 }
 
-/// Admits a head until its request is answered. Heads of ordinary size need no permit.
+/// Reserves memory for a request head until the response is sent. A head of ordinary size needs no permit.
 fn admit_headers(head: &Parts, memory: &Limiter) -> Result<Option<Permit>, Exceeded> {
     let target = head.uri.path_and_query().map_or(0, |target| target.as_str().len());
     let bytes: usize = head

@@ -17,16 +17,16 @@ use tokio::{
 
 use super::activity::Activity;
 
-/// The start of the HTTP/2 connection preface, as far as it differs from HTTP/1.1 (RFC 9113 section 3.4).
+/// The part of the HTTP/2 connection preface that distinguishes it from HTTP/1.1 (RFC 9113 section 3.4).
 const HTTP2: &[u8] = b"PRI * HTTP/2.0";
 
-/// Length of the longest method and a space.
+/// Maximum length of an HTTP method, plus the following space.
 const MAX_METHOD_BYTES: usize = 12;
 
-/// Maximum number of bytes of empty lines before a request.
+/// Maximum number of bytes of empty lines allowed before a request.
 const MAX_EMPTY_BYTES: usize = 256;
 
-/// Maximum number of received bytes that the error response repeats.
+/// Maximum number of received bytes that are echoed in the error response.
 const MAX_FRAGMENT_BYTES: usize = 1024;
 
 const METHODS: [&[u8]; 34] = [
@@ -66,26 +66,24 @@ const METHODS: [&[u8]; 34] = [
     b"UNSUBSCRIBE",
 ];
 
-/// Maximum number of bytes that are read and dropped after a shutdown.
+/// Maximum number of bytes that are read and discarded while draining a connection after shutdown.
 const LINGER_BYTES: usize = 8 << 20;
 
-/// Maximum time for that.
+/// Maximum time spent draining a connection after shutdown.
 const LINGER_TIME: Duration = Duration::from_secs(3);
 
-/// The protocol of a session, with the bytes read so far.
+/// The protocol detected for a session, with the bytes read so far.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Opening {
-    /// HTTP/1.
     Http1(Bytes),
-    /// HTTP/2.
     Http2(Bytes),
-    /// Not HTTP.
+    /// The data is not HTTP.
     Other(Bytes),
-    /// The client closed the connection.
+    /// The client closed the connection without sending anything.
     Closed,
 }
 
-/// Reads until the protocol is known.
+/// Reads from `stream` until the protocol can be determined.
 pub(super) async fn read<S: AsyncRead + Unpin>(stream: &mut S) -> Opening {
     let mut bytes = BytesMut::with_capacity(4096);
     loop {
@@ -100,9 +98,9 @@ pub(super) async fn read<S: AsyncRead + Unpin>(stream: &mut S) -> Opening {
     }
 }
 
-/// Detects the protocol; `None` if more bytes are needed.
+/// Detects the protocol from the first bytes, or returns `None` if more bytes are needed.
 fn detect(bytes: &[u8]) -> Option<fn(Bytes) -> Opening> {
-    // RFC 9112 section 2.2 allows empty lines before a request, but a client could send them without end.
+    // RFC 9112 section 2.2 allows empty lines before a request. Limit them, because a client could send them forever.
     let start = bytes
         .iter()
         .take(MAX_EMPTY_BYTES + 1)
@@ -126,7 +124,7 @@ fn detect(bytes: &[u8]) -> Option<fn(Bytes) -> Opening> {
     }
 }
 
-/// Responds that the data is not HTTP.
+/// Sends a 400 response stating that the received data is not HTTP, and shuts down the stream.
 pub(super) async fn refuse<S: AsyncWrite + Unpin>(stream: &mut S, bytes: &[u8]) {
     let fragment = String::from_utf8_lossy(bytes.get(..MAX_FRAGMENT_BYTES).unwrap_or(bytes));
     let at = bytes.iter().position(|byte| *byte == b' ').unwrap_or(bytes.len());
@@ -138,25 +136,26 @@ pub(super) async fn refuse<S: AsyncWrite + Unpin>(stream: &mut S, bytes: &[u8]) 
         "HTTP/1.1 400 BAD_REQUEST\r\nconnection: close\r\ncontent-length: {}\r\ncontent-type: text/plain\r\n\r\n",
         body.len()
     );
-    // The client may have closed the connection.
+    // Ignore write errors, because the client may have closed the connection.
     let _ = stream.write_all(&[head.as_bytes(), body.as_bytes()].concat()).await;
     let _ = stream.shutdown().await;
 }
 
-// The stream after the first bytes.
+// The stream that continues after protocol detection.
 
-/// A stream with a prefix that was read before, which lingers when it is shut down before the client has closed its
-/// side.
+/// A stream that first replays the bytes read during protocol detection, and that lingers if it is shut down before the
+/// client has closed its side.
 ///
-/// A client may still be sending, for example a refused body. If its bytes were not read, the operating system would
-/// answer them with a reset, which discards the response in transit. So they are read and dropped for a while.
+/// The client may still be sending, for example the body of a rejected request. If those bytes were left unread, the
+/// operating system would send a TCP reset, which discards the response in transit. They are therefore read and
+/// discarded for a limited time.
 pub(super) struct SessionStream<S> {
     inner: S,
     prefix: Bytes,
     activity: Arc<Activity>,
-    /// Whether the client has closed its side.
+    /// Whether the client has closed its side of the connection.
     ended: bool,
-    /// Whether the end of the client ends an endless response.
+    /// Whether to abort an endless response when the client closes its side of the connection.
     notices_end: bool,
     lingering: Option<Lingering>,
 }
@@ -167,7 +166,7 @@ struct Lingering {
 }
 
 impl<S> SessionStream<S> {
-    /// Creates a stream that yields `prefix` first.
+    /// Creates a stream that yields `prefix` before reading from `inner`.
     pub(super) fn new(inner: S, prefix: Bytes, activity: Arc<Activity>) -> Self {
         Self {
             inner,
@@ -179,8 +178,10 @@ impl<S> SessionStream<S> {
         }
     }
 
-    /// Ends endless responses as soon as the client closes its side. For HTTP/1.1: its connections read nothing during a
-    /// response, since a client may close its side after the request. Those of HTTP/2 always read.
+    /// Makes endless responses stop as soon as the client closes its side of the connection.
+    ///
+    /// This is needed only for HTTP/1.1, where the connection reads nothing during a response because a client may
+    /// half-close after its request. HTTP/2 connections read continuously.
     pub(super) fn noticing_end(self) -> Self {
         Self {
             notices_end: true,
@@ -190,7 +191,8 @@ impl<S> SessionStream<S> {
 }
 
 impl<S: AsyncRead + Unpin> SessionStream<S> {
-    /// Returns an error if the client has closed its side; else wakes the task once it does. Bytes of a next request are kept.
+    /// Returns an error if the client has closed its side of the connection, and otherwise arranges for the task to be
+    /// woken when it does. Any bytes of a following request are buffered.
     fn check_end(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         if !self.prefix.is_empty() {
             return Ok(());
@@ -271,7 +273,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for SessionStream<S> {
 }
 
 impl Lingering {
-    /// Reads and drops until the client closes its side, or the limit is reached.
+    /// Reads and discards data until the client closes its side of the connection or the byte limit is reached.
     fn drain<S: AsyncRead + Unpin>(&mut self, stream: &mut S, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut scratch = [0; 8192];
         loop {

@@ -1,4 +1,4 @@
-//! Builds HTTP responses: lower-case header names in order, and reason phrases spelled as CCF does.
+//! Builds HTTP responses in CCF's style, with sorted lower-case header names and CCF's spelling of reason phrases.
 
 use bytes::Bytes;
 use handler::{ApiError, Body, Output};
@@ -10,12 +10,12 @@ use tokio::sync::mpsc;
 
 use super::{Answer, HttpInterface, HttpResponse};
 
-/// The transaction that a response is about.
+/// Response header that identifies the transaction to which the response relates.
 pub(crate) const TRANSACTION_ID: HeaderName = HeaderName::from_static("x-ms-ccf-transaction-id");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain");
 const JAVASCRIPT: HeaderValue = HeaderValue::from_static("text/javascript");
-/// Reason phrases that differ from [`StatusCode::canonical_reason`].
+/// CCF's reason phrases, where they differ from [`StatusCode::canonical_reason`].
 const REASONS: [(u16, ReasonPhrase); 20] = [
     (204, ReasonPhrase::from_static(b"NO_CONTENT")),
     (202, ReasonPhrase::from_static(b"ACCEPTED")),
@@ -39,7 +39,7 @@ const REASONS: [(u16, ReasonPhrase); 20] = [
     (308, ReasonPhrase::from_static(b"PERMANENT_REDIRECT")),
 ];
 
-/// Builds a response. `tx_id` is the transaction that `x-ms-ccf-transaction-id` names.
+/// Builds an HTTP response from a handler's output. `tx_id` is reported in the `x-ms-ccf-transaction-id` header.
 #[must_use]
 pub fn respond(output: Output, tx_id: Option<TxId>) -> HttpResponse {
     let (content_type, bytes) = match output.body {
@@ -52,11 +52,10 @@ pub fn respond(output: Output, tx_id: Option<TxId>) -> HttpResponse {
     build(output.status, content_type, bytes, &output.headers, tx_id)
 }
 
-/// Builds a response to a read, if its size fits into the response memory of the interface until the client has read
-/// it.
+/// Builds the response to a read, and reserves the interface's response memory for it until the client has read it.
 ///
 /// # Errors
-/// 503 `TooManyPendingTransactions`
+/// Returns 503 `TooManyPendingTransactions` if the response does not fit.
 pub fn respond_within(
     interface: &HttpInterface,
     output: Output,
@@ -66,7 +65,7 @@ pub fn respond_within(
     Ok(hold(permit, respond(output, tx_id)))
 }
 
-/// Holds a permit until the client has read the response.
+/// Attaches a memory permit to a response, so that the permit is held until the client has read the body.
 fn hold(permit: Option<Permit>, response: HttpResponse) -> HttpResponse {
     let Some(permit) = permit else { return response };
     response.map(|body| {
@@ -77,7 +76,7 @@ fn hold(permit: Option<Permit>, response: HttpResponse) -> HttpResponse {
     })
 }
 
-/// Bytes that hold their permit until the last reference to them is dropped.
+/// Response bytes that hold a memory permit until the last reference to them is dropped.
 struct Held {
     bytes: Bytes,
     _permit: Permit,
@@ -110,7 +109,8 @@ pub fn stream(events: mpsc::Receiver<Bytes>) -> HttpResponse {
     response
 }
 
-/// Builds a response whose body has `length` bytes and arrives in pieces; without them, the response to `HEAD`.
+/// Builds a response whose body of `length` bytes is streamed from `pieces`. If `pieces` is `None`, builds the
+/// corresponding response to a `HEAD` request.
 #[must_use]
 pub fn respond_in_pieces(output: Output, length: u64, pieces: Option<mpsc::Receiver<Bytes>>) -> HttpResponse {
     let mut response = respond(output, None);
@@ -121,25 +121,25 @@ pub fn respond_in_pieces(output: Output, length: u64, pieces: Option<mpsc::Recei
     }
 }
 
-/// The form of errors that a client reads.
+/// The format in which errors are rendered for a client.
 #[derive(Debug, Clone, Copy)]
 pub struct ErrorForm {
-    /// The content type.
     pub content_type: &'static str,
-    /// Returns the body.
+    /// Renders an error as a response body.
     pub body: fn(&ApiError) -> Bytes,
 }
 
 impl ErrorForm {
-    /// As all endpoints have them that follow no other protocol.
+    /// The default JSON error format, used by all endpoints that do not implement a third-party protocol.
     pub const JSON: Self = Self {
         content_type: "application/json",
         body: |error| error.body().into(),
     };
 }
 
-/// Builds an error response. It may repeat parts of the request, so a long one needs memory like any other response;
-/// without it, the message is shortened.
+/// Builds an error response in the given format. The message may echo parts of the request, so a large error counts
+/// against the response memory like any other response. If that memory is exhausted, the message is replaced with a
+/// short one.
 #[must_use]
 pub fn refuse_in(interface: &HttpInterface, error: &ApiError, form: ErrorForm) -> HttpResponse {
     let content_type = HeaderValue::from_static(form.content_type);
@@ -175,7 +175,7 @@ fn build(
     let headers = response.headers_mut();
     headers.reserve(3 + extra.len());
     insert(headers, extra, |name| name < "content-length");
-    // RFC 9110 section 8.6. Some proxies refuse the response otherwise.
+    // A 204 response must not have `content-length` (RFC 9110 section 8.6), and some proxies reject it otherwise.
     if status != StatusCode::NO_CONTENT.as_u16() {
         headers.insert(header::CONTENT_LENGTH, length.into());
     }
@@ -189,7 +189,7 @@ fn build(
     response
 }
 
-/// Builds a response from the parts of one that another node has built.
+/// Rebuilds a response from the status, headers and body that another node returned.
 #[must_use]
 pub fn relay(status: StatusCode, headers: HeaderMap, body: Bytes) -> HttpResponse {
     let mut response = with_status(status, body);
@@ -210,14 +210,15 @@ fn with_status(status: StatusCode, body: Bytes) -> HttpResponse {
 
 fn insert(headers: &mut HeaderMap, extra: &[(&'static str, String)], wanted: impl Fn(&str) -> bool) {
     for (name, value) in extra.iter().filter(|(name, _)| wanted(name)) {
-        // An invalid header value is a bug here, not an error of the client, which still gets its response.
+        // An invalid header value is a bug in the node and not the client's fault, so skip the header and still send
+        // the response.
         if let Ok(value) = HeaderValue::from_str(value) {
             headers.insert(HeaderName::from_static(name), value);
         }
     }
 }
 
-/// Formats `view.seqno` without allocation, since this runs for every read.
+/// Formats a transaction ID as `view.seqno` without intermediate allocation, because this runs for every read.
 fn transaction_id(id: TxId) -> HeaderValue {
     let mut buffer = [0; 41];
     let mut at = buffer.len();
@@ -233,7 +234,7 @@ fn transaction_id(id: TxId) -> HeaderValue {
     HeaderValue::from_bytes(buffer.get(at..).unwrap_or_default()).unwrap_or(HeaderValue::from_static("0.0"))
 }
 
-/// Pushes the decimal digits of a number, the last one first.
+/// Pushes the decimal digits of `number`, least significant first.
 fn digits(mut number: u64, push: &mut impl FnMut(u8)) {
     loop {
         push(b'0' + (number % 10) as u8);

@@ -12,28 +12,29 @@ use tokio::sync::mpsc;
 
 use super::activity::Busy;
 
-/// A response body: complete, or a stream.
+/// An HTTP response body, either fully buffered or streamed.
 pub struct Answer(AnswerBody);
 
 enum AnswerBody {
     Whole(Full<Bytes>),
-    /// Holds the request in progress while the stream is open.
+    /// A streamed body, which keeps its request marked as in progress while the stream is open.
     Pieces {
         pieces: mpsc::Receiver<Bytes>,
-        /// Whether it ends only with its client.
+        /// Whether the stream ends only when the client disconnects.
         is_endless: bool,
         _request: Option<Busy>,
     },
 }
 
 impl Answer {
-    /// Creates a complete body.
+    /// Creates a fully buffered body.
     #[must_use]
     pub fn whole(bytes: Bytes) -> Self {
         Self(AnswerBody::Whole(Full::new(bytes)))
     }
 
-    /// Creates a stream that ends when its sender is dropped. A client that does not read keeps the channel full.
+    /// Creates a streamed body that ends when the channel's sender is dropped. If the client stops reading, the channel
+    /// fills up and blocks the sender.
     #[must_use]
     pub fn pieces(pieces: mpsc::Receiver<Bytes>) -> Self {
         Self(AnswerBody::Pieces {
@@ -43,7 +44,8 @@ impl Answer {
         })
     }
 
-    /// Creates a stream without an end of its own. It ends as soon as its client closes its side of the connection.
+    /// Creates a streamed body with no natural end. The stream ends as soon as the client closes its side of the
+    /// connection.
     #[must_use]
     pub fn endless(pieces: mpsc::Receiver<Bytes>) -> Self {
         Self(AnswerBody::Pieces {
@@ -53,8 +55,8 @@ impl Answer {
         })
     }
 
-    /// Assigns the body to its request. The session is not idle while a stream is open, and has to read a long body in
-    /// time.
+    /// Ties the body to its request. The session does not count as idle while a stream is open, and the client must
+    /// read a large body within a deadline.
     pub(super) fn to(self, request: Busy) -> Self {
         match self.0 {
             AnswerBody::Pieces { pieces, is_endless, .. } => {
@@ -71,7 +73,7 @@ impl Answer {
         }
     }
 
-    /// Returns the bytes of a complete body.
+    /// Returns the bytes of a fully buffered body, or no bytes for a streamed body.
     pub(super) fn into_whole(self) -> Bytes {
         match self.0 {
             AnswerBody::Whole(full) => full.into_inner().unwrap_or_default(),

@@ -1,4 +1,4 @@
-//! Real sockets and TLS sessions with a handler that echoes requests.
+//! HTTP server tests that use real sockets and TLS sessions, with a handler that echoes requests.
 
 mod resumption;
 mod sessions;
@@ -27,7 +27,7 @@ use crate::{
     server::tls::{self, CertificateResolver},
 };
 
-/// Returns method, target, length of the body and the id of the caller.
+/// A handler that responds with the request's method, target and body length, and the caller's ID.
 struct Echo;
 
 impl HttpHandler for Echo {
@@ -91,7 +91,7 @@ struct Server {
     stop: watch::Sender<bool>,
     served: tokio::task::JoinHandle<()>,
     identity: Arc<CertificateResolver>,
-    /// The certificate that it presents, with its key.
+    /// The certificate that the server presents, and its key.
     node: (Certificate, SigningKey),
 }
 
@@ -198,7 +198,7 @@ impl Server {
                 let chain = vec![CertificateDer::from(client.certificate.der().to_vec())];
                 let key = PrivateKeyDer::try_from(client.key.to_pkcs8_der().unwrap().to_vec()).unwrap();
                 let key = rustls::crypto::aws_lc_rs::sign::any_ecdsa_type(&key).unwrap();
-                // Unlike `with_client_auth_cert`, this does not check that the two match.
+                // Unlike `with_client_auth_cert`, this does not check that the certificate matches the key.
                 builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key))))
             }
         };
@@ -206,8 +206,8 @@ impl Server {
         config
     }
 
-    /// Waits until the counters have the expected values; some are updated only when the session has ended on the
-    /// server's side.
+    /// Waits until the interface's counters satisfy `as_wanted`. Some counters are updated only after the server has
+    /// closed the session.
     async fn counts(&self, as_wanted: impl Fn(Counts) -> bool) {
         for _ in 0..100 {
             if as_wanted(self.interface.counts()) {
@@ -218,7 +218,7 @@ impl Server {
         panic!("{:?}", self.interface.counts());
     }
 
-    /// Sends bytes on a new session, and reads to the end.
+    /// Sends `bytes` on a new session and reads until the server closes it.
     async fn exchange(&self, bytes: &[u8]) -> String {
         let mut stream = self.connect(None, b"http/1.1").await.unwrap();
         let _ = stream.write_all(bytes).await;
@@ -235,7 +235,7 @@ async fn rest(stream: &mut (impl AsyncRead + Unpin)) -> String {
     String::from_utf8(bytes).unwrap()
 }
 
-/// Sends a request and reads one response with `content-length`.
+/// Sends a request and reads a single response, which must have a `content-length` header.
 async fn one(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), request: &str) -> String {
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut bytes = Vec::new();
@@ -275,7 +275,7 @@ async fn possession_of_a_client_certificate_is_proven() {
         text.ends_with(&format!("GET /a 0 {}", client.certificate.id())),
         "{text}"
     );
-    // The same certificate with another key.
+    // Present the same certificate with a different key.
     let thief = Client {
         certificate: client.certificate,
         key: SigningKey::generate(Curve::P256).unwrap(),
@@ -380,7 +380,7 @@ async fn a_body_that_is_too_large_is_refused_while_it_is_sent() {
     assert_eq!(server.interface.counts().body_too_large, 3);
 }
 
-/// Many slow uploads use up the memory budget of large bodies, and not the memory of the node.
+/// Many slow uploads exhaust only the memory budget for large bodies, not the node's memory.
 #[tokio::test]
 async fn concurrent_uploads_use_bounded_memory() {
     let server = server().await;
@@ -464,7 +464,7 @@ async fn incomplete_uploads_reserve_only_their_received_part() {
     }
 }
 
-/// An error response that repeats the request counts against the response memory.
+/// An error response that echoes the request counts against the response memory limit.
 #[tokio::test]
 async fn error_responses_use_bounded_memory() {
     let server = server().await;
@@ -484,7 +484,8 @@ async fn error_responses_use_bounded_memory() {
     drop(others);
 }
 
-/// Clients of another protocol would lose the reason of a refusal in a form that they cannot read.
+/// A client of a third-party protocol would lose the reason for a rejection if the error came in a format that it
+/// cannot parse.
 #[tokio::test]
 async fn requests_that_reach_no_handler_are_refused_in_the_form_of_their_protocol() {
     let server = server().await;
@@ -540,7 +541,7 @@ async fn an_event_stream_ends_with_its_client() {
     server.counts(|counts| counts.active == 1).await;
     drop(stream);
     server.counts(|counts| counts.active == 0).await;
-    // Others are sent completely to a client that has closed its side.
+    // Finite responses are still sent in full to a client that has half-closed the connection.
     assert!(
         server
             .exchange(b"GET /file HTTP/1.1\r\n\r\n")

@@ -1,4 +1,4 @@
-//! Attestation with genuine evidence whose private key is published.
+//! Attestation tests that use genuine recorded evidence whose private key is published.
 
 use std::path::PathBuf;
 
@@ -14,7 +14,7 @@ fn data(name: &str) -> PathBuf {
         .join(name)
 }
 
-/// A configuration with recorded evidence and further settings.
+/// Returns a fixture that is configured with the given recorded evidence and additional attestation settings.
 fn with_evidence(evidence: &str, more: Value) -> Fixture {
     let mut fixture = Fixture::new();
     fixture.config["attestation"] = json!({"insecure_evidence_file": data(evidence)});
@@ -150,7 +150,7 @@ async fn d31_a_protected_node_does_not_resume_and_stores_no_sealing_key() {
     assert!(fixture.state("identity.sealed").exists() && !fixture.state("sealing.key").exists());
     let why = fixture.start_at(NOW).await.map(drop).unwrap_err();
     assert!(matches!(why, NodeError::ProtectedResume { .. }), "{why}");
-    // An unprotected node does not take over its files either.
+    // A node without a TEE cannot take over the TEE node's files either.
     let mut fixture = fixture;
     fixture.config["attestation"] = json!({});
     let why = fixture.start_at(NOW).await.map(drop).unwrap_err().to_string();
@@ -169,7 +169,7 @@ async fn a_protected_node_comes_back_by_recovery() {
     started.replica.stop().await.unwrap();
     drop(started);
     fixture.config["command"]["type"] = json!("Recover");
-    // Each start has a new sealing key, so each begins another recovery.
+    // Every start generates a new sealing key, so every start begins another recovery.
     for _ in 0..2 {
         let started = fixture.start_at(NOW).await.unwrap();
         assert_eq!(

@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 use super::*;
 use crate::config;
 
-/// A directory `s` with a service, and one called `other`, as after `cgs node init s` and a first start.
+/// A temporary directory tree as it looks after `cgs node init s` and a first start. It has a directory `s` with a
+/// service, and a directory `other` without one.
 struct Machine(tempfile::TempDir);
 
 impl Machine {
@@ -25,7 +26,7 @@ impl Machine {
         self.0.path().canonicalize().unwrap().join(name)
     }
 
-    /// Runs the check as a process with working directory `here`.
+    /// Runs `check_working_directory` as if the process's working directory were `here`.
     fn check(&self, here: &str, file: &str, change: impl FnOnce(&mut Value, &mut bool)) -> Result<(), String> {
         let mut text = config::example("127.0.0.1:1", &[]);
         let mut new_service = false;
@@ -92,7 +93,7 @@ fn a_first_start_is_one_wherever_it_happens() {
             config["node_state"] = directory("state");
         })
         .unwrap();
-    // One configuration for several services, each in its own folder.
+    // One configuration can be shared by several services, each in its own directory.
     fs::create_dir(machine.path("other/ledger.state")).unwrap();
     fs::write(machine.path("other").join(KEYS), "").unwrap();
     machine.check("other", "../s/node.json", |_, _| ()).unwrap();

@@ -1,4 +1,4 @@
-//! Requests of a node that is not part of the service yet, or does not know whether it is.
+//! An HTTP client for a node that is not yet part of the service, or does not know whether it still is.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -29,31 +29,29 @@ use crate::{
     config::{CommandKind, Config},
 };
 
-/// Timeout of an attempt, from name resolution to the last byte of the response.
+/// Timeout for one attempt, from name resolution to the last byte of the response.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Maximum size of a response, in bytes: thousands of ledger secrets.
+/// Maximum size of a response in bytes, which is enough for thousands of ledger secrets.
 const MAX_BODY: usize = 4 << 20;
 
-/// Maximum number of redirects that lead to the primary.
+/// Maximum number of redirects to follow in order to reach the primary.
 const MAX_REDIRECTS: usize = 4;
 
-/// Timeout of a question to all nodes.
+/// Timeout for a query that is sent to all nodes in parallel.
 pub(super) const QUESTION_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The result type of requests.
 pub(super) type Result<T, E = Failure> = std::result::Result<T, E>;
 
-/// Why a request failed.
+/// The reason why a request to the service failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Failure {
-    /// Nobody answers, or the service cannot answer now. A later attempt may succeed.
+    /// No node responded, or the service is temporarily unable to. A later attempt may succeed.
     Unavailable(String),
-    /// The service refuses the request, or is another one.
+    /// The service rejected the request, or the node belongs to a different service.
     Refused {
-        /// The OData code; empty if there is none.
+        /// The OData error code, or an empty string if there is none.
         code: String,
-        /// The reason.
         why: String,
     },
 }
@@ -71,17 +69,17 @@ impl Failure {
     }
 }
 
-/// Sends requests to the service, over TLS 1.3 with the key of the node.
+/// Sends requests to the service over TLS 1.3, authenticating with the node's key.
 pub(super) struct Client {
     tls: TlsConnector,
-    /// `host:port` of the node that is asked.
+    /// The `host:port` of the node to contact.
     address: String,
     follows_redirects: bool,
 }
 
 impl Client {
-    /// Creates a client that accepts only nodes with a certificate issued by `service`. `identity` is the node's key with its
-    /// self-signed certificate.
+    /// Creates a client that accepts only servers whose certificate was issued by `service`. `identity` is this node's
+    /// key and self-signed certificate.
     pub(super) fn new(
         address: &str,
         follows_redirects: bool,
@@ -90,7 +88,8 @@ impl Client {
     ) -> Result<Self, NodeError> {
         let failed = |why: rustls::Error| NodeError::Tls(why.into());
         let provider = Arc::new(aws_lc_rs::default_provider());
-        // The service issues certificates to its nodes only. Dates are not checked: the host sets the clock.
+        // Checking the issuer is enough, because the service issues certificates only to its nodes. Validity dates are
+        // not checked, because the host controls the clock.
         let service = service.clone();
         let is_issued = move |server: &PresentedServer<'_>| {
             Certificate::from_der(server.certificate)
@@ -120,22 +119,23 @@ impl Client {
         })
     }
 
-    /// Returns the address that was asked last.
+    /// Returns the address of the node that was contacted last.
     pub(super) fn address(&self) -> &str {
         &self.address
     }
 
-    /// Sends later requests to another address.
+    /// Sends subsequent requests to `address`.
     pub(super) fn turn_to(&mut self, address: &str) {
         address.clone_into(&mut self.address);
     }
 
-    /// Returns whether a node with a certificate of the service answers, whatever it serves.
+    /// Returns whether a TLS handshake succeeds with a node that has a certificate from the service, whether or not
+    /// that node is serving requests.
     async fn is_answered(&self) -> bool {
         matches!(timeout(ATTEMPT_TIMEOUT, self.connect()).await, Ok(Ok(_)))
     }
 
-    /// Sends a request and parses the JSON of the response. Redirects to the primary also apply to later requests.
+    /// Sends a request and parses the JSON response. After a redirect to the primary, subsequent requests go there too.
     pub(super) async fn send<T: DeserializeOwned>(
         &mut self,
         method: Method,
@@ -179,7 +179,7 @@ impl Client {
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
             .await
             .map_err(|why| Failure::unavailable(root_cause(&why)))?;
-        // Dropping the future drops the connection too.
+        // The connection runs in a `JoinSet`, so that dropping this future also closes the connection.
         let mut driver = JoinSet::new();
         driver.spawn(connection);
         let request = Request::builder()
@@ -199,7 +199,7 @@ impl Client {
 
     async fn connect(&self) -> Result<TlsStream<TcpStream>> {
         let stream = net::dial::connect(&self.address).await.map_err(Failure::unavailable)?;
-        // The certificate is not for a name: the service key proves more.
+        // The server name is a placeholder and is not verified. Being issued by the service key is a stronger proof.
         let name = ServerName::try_from("service").map_err(Failure::refused)?;
         self.tls.connect(name, stream).await.map_err(|why| {
             let cause = why.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
@@ -230,7 +230,7 @@ async fn collect(response: Response<Incoming>) -> Result<(StatusCode, Option<Str
 
 fn read<T: DeserializeOwned>(status: StatusCode, body: &[u8]) -> Result<T> {
     if status.is_success() {
-        // A JSON error could quote a key.
+        // Discard the JSON error, because its message could quote a key.
         return serde_json::from_slice(body).map_err(|_| Failure::refused("the response is invalid"));
     }
     let error: Value = serde_json::from_slice(body).unwrap_or_default();
@@ -260,7 +260,7 @@ fn read<T: DeserializeOwned>(status: StatusCode, body: &[u8]) -> Result<T> {
     })
 }
 
-/// Returns the `host:port` of a redirect to the same path.
+/// Returns the `host:port` from a redirect location, provided that it is an https URL with the same path.
 fn authority(location: &str, path: &str) -> Option<String> {
     let uri: http::Uri = location.parse().ok()?;
     let authority = uri
@@ -269,9 +269,9 @@ fn authority(location: &str, path: &str) -> Option<String> {
     Some(format!("{}:{}", authority.host(), authority.port_u16().unwrap_or(443)))
 }
 
-// The addresses of nodes in the ledger.
+// Node addresses recorded in the ledger.
 
-/// Returns the addresses for clients that a state has for all nodes but one, and those that have left.
+/// Returns the published client-facing addresses of all nodes in `state`, except for `own` and nodes that have left.
 pub(super) fn published(state: &State, own: &str) -> Vec<String> {
     let others = directory::records(state).filter(|(id, _)| id != own);
     let present = others.filter(|(_, record)| Standing::of(record) != Some(Standing::Left));
@@ -280,13 +280,13 @@ pub(super) fn published(state: &State, own: &str) -> Vec<String> {
         .collect()
 }
 
-/// Returns the addresses for clients of all nodes in a state, without those that have left.
+/// Returns the published client-facing addresses of all nodes in `state`, except for nodes that have left.
 #[must_use]
 pub fn published_addresses(state: &State) -> Vec<String> {
     published(state, "")
 }
 
-/// Returns the addresses for clients in the record of a node.
+/// Returns the published client-facing addresses in a node record.
 pub(super) fn published_in(record: &Value) -> impl Iterator<Item = String> {
     let interfaces = record.get("rpc_interfaces").and_then(Value::as_object);
     let published = |interface: &Value| Some(interface.text("published_address")?.to_owned());
@@ -296,9 +296,10 @@ pub(super) fn published_in(record: &Value) -> impl Iterator<Item = String> {
         .filter_map(published)
 }
 
-// The question whether other nodes of a service live, of a machine that has no usable keys.
+// Discovery of a service's running nodes, for a machine that has no usable keys.
 
-/// Returns the addresses for clients of other nodes: those in `state` and the one to join at, and not those of this machine.
+/// Returns the client-facing addresses of the other nodes: the addresses in `state` and the configured join target,
+/// excluding this machine's own addresses.
 pub(super) fn addresses_of_others(config: &Config, state: &State) -> BTreeSet<String> {
     let mut addresses: BTreeSet<String> = published(state, "").into_iter().collect();
     if let CommandKind::Join(join) = &config.command.kind {
@@ -311,10 +312,10 @@ pub(super) fn addresses_of_others(config: &Config, state: &State) -> BTreeSet<St
     addresses
 }
 
-/// Returns an address at which another node with a certificate of `service` answers.
+/// Returns the address of another running node that has a certificate from `service`, if any responds.
 ///
 /// # Errors
-/// TLS cannot be set up.
+/// Fails if TLS cannot be set up.
 pub(crate) async fn find_living(
     config: &Config,
     service: &Certificate,
@@ -329,10 +330,10 @@ pub(crate) async fn find_living(
     Ok(living.await.unwrap_or_default())
 }
 
-/// Returns the first answer that `judge` takes; `None` once all are there.
+/// Returns the first task result for which `judge` returns `Some`, or `None` if all tasks finish without one.
 ///
 /// # Errors
-/// There is neither within `limit`.
+/// Fails if neither happens within `limit`.
 pub(super) async fn first_answer<T: 'static, R>(
     mut questions: JoinSet<T>,
     limit: Duration,

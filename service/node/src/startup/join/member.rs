@@ -1,5 +1,5 @@
-//! A node that belonged to the service before it starts: whether it still does, the renewal of its record, and its earlier
-//! directories.
+//! Handles a node that already belonged to the service before this start: checks whether it still does, renews its
+//! record, and deals with its previous directories.
 
 use std::{
     ffi::OsString,
@@ -39,14 +39,14 @@ use crate::{
     },
 };
 
-/// Time within which one of the other nodes takes the record of this one.
+/// Timeout for one of the other nodes to accept this node's updated record.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Asks the other nodes, at all addresses that `state` and the configuration name, whether the service still trusts this one. Only
-/// a primary with a majority answers that.
+/// Asks the other nodes, at every address in `state` and the configuration, whether the service still trusts this node.
+/// Only a primary with a quorum can respond to that.
 ///
 /// # Errors
-/// [`NodeError::Removed`]
+/// Returns [`NodeError::Removed`] if the service has removed this node.
 pub(crate) async fn check_standing(config: &Config, identity: &Identity, state: &State) -> Result {
     let mut questions = JoinSet::new();
     for address in addresses(config, identity, state) {
@@ -64,13 +64,14 @@ pub(crate) async fn check_standing(config: &Config, identity: &Identity, state: 
         Err(Failure::Refused { code, why }) if ["NodeRetired", "NodeUnknown"].contains(&code.as_str()) => {
             Some(Err(NodeError::Removed { why }))
         }
-        // Asked again later.
+        // Other failures are inconclusive, and the check is repeated later.
         Err(_) => None,
     });
     standing.await.ok().flatten().unwrap_or(Ok(()))
 }
 
-/// Returns the addresses of other nodes for clients: those in a state, and the one that this node once joined at.
+/// Returns the other nodes' client-facing addresses: the addresses in `state`, and the address through which this node
+/// originally joined.
 fn addresses(config: &Config, identity: &Identity, state: &State) -> Vec<String> {
     let own = identity.node_key.public().id();
     let mut found = published(state, &own);
@@ -82,11 +83,11 @@ fn addresses(config: &Config, identity: &Identity, state: &State) -> Vec<String>
     found
 }
 
-/// Sends the request that renews the record of this node to the others at once, since machines that have moved leave silent addresses
-/// behind. One that has it forwards it to the primary.
+/// Sends the request that renews this node's record to all other nodes in parallel, because machines that have moved
+/// leave unresponsive addresses behind. Whichever node receives the request forwards it to the primary.
 ///
 /// # Errors
-/// No node has taken it.
+/// Fails if no node accepts the request.
 pub(crate) async fn send_record(
     config: &Config,
     identity: &Identity,
@@ -118,8 +119,8 @@ pub(crate) async fn send_record(
     }
 }
 
-/// Sends the addresses of this node to the others, if the ledger has earlier ones: until the primary knows where this node is, it
-/// sends nothing here.
+/// Sends this node's new addresses to the other nodes if the ledger still has its old addresses. The primary cannot
+/// replicate to this node until it knows the new addresses.
 pub(crate) async fn announce_move(
     config: &Config,
     identity: &Identity,
@@ -139,21 +140,22 @@ pub(crate) async fn announce_move(
     }
 }
 
-/// Generates the key of the node for ledger secrets, unless there is one. That takes long.
+/// Generates the node's encryption key for ledger secrets, unless it already exists. Generation is slow, so it runs on
+/// a blocking thread.
 ///
 /// # Errors
-/// The key cannot be generated or stored.
+/// Fails if the key cannot be generated or stored.
 pub(crate) async fn generate_key(node: &NodeInfo) -> Result<(), String> {
     let key = node.encryption_key.clone();
     let generated = tokio::task::spawn_blocking(move || key.pair().map(drop).map_err(|why| why.to_string()));
     generated.await.map_err(|why| why.to_string())?
 }
 
-/// Returns the request that brings the record of this node up to date: its addresses, its software and its key for ledger
-/// secrets; `None` if the record says the same.
+/// Builds the request that updates this node's record with its current addresses, software and encryption key for
+/// ledger secrets. Returns `None` if the record is already up to date.
 ///
 /// # Errors
-/// A key cannot be generated or stored.
+/// Fails if a key cannot be generated or stored.
 pub(crate) fn renew_record(
     config: &Config,
     identity: &Identity,
@@ -176,7 +178,8 @@ pub(crate) fn renew_record(
         return Ok(None);
     }
     let subject = &config.node_certificate.subject_name;
-    // The node belongs to the service already, so it also starts without this file.
+    // Only warn if the statement file cannot be read, because the node already belongs to the service and can start
+    // without it.
     let statement = files::statement(config).inspect_err(|why| tracing::warn!("{why}"));
     Ok(Some(JoinRequest {
         code_transparent_statement: statement.unwrap_or_default(),
@@ -191,17 +194,17 @@ pub(crate) fn renew_record(
     }))
 }
 
-// The directories of an earlier node.
+// Handling of a previous node's directories.
 //
-// A node that belongs to its group comes back as itself ([`returning`](crate::startup::rejoin)). One whose log does not
-// name it, since it had not joined completely, or whose log cannot be read, joins as a new node. The old files are set aside
-// as soon as the service has trusted the new one, since a service that decides has everything that was committed. Until then
-// they may be needed for a recovery.
+// A node that belongs to its Raft group comes back under its own identity ([`returning`](crate::startup::rejoin)). A
+// node joins as a new node instead if its log does not list it, because it never finished joining, or if its log cannot
+// be read. The old files are set aside once the service has trusted the new node, because a service that can make that
+// decision has every committed transaction. Until then, the files may be needed for a recovery.
 
-/// Returns whether the directories are those of an earlier node of this service.
+/// Returns whether the directories belong to a previous node of this service.
 ///
 /// # Errors
-/// [`NodeError::JoinOver`] if they belong to another service, or their keys cannot be read.
+/// Returns [`NodeError::JoinOver`] if they belong to another service, or if their keys cannot be read.
 pub(super) fn has_earlier_node(
     disk: &Arc<dyn Disk>,
     config: &Config,
@@ -225,20 +228,20 @@ pub(super) fn has_earlier_node(
     }
 }
 
-/// Role that an earlier node had in its service.
+/// The role that the previous node in these directories had in its service.
 pub(super) enum EarlierNode {
-    /// The last voter: nobody else can continue the service.
+    /// The node was the last voter, so no other node can continue the service.
     Last(Box<Intact>),
-    /// One of several, or it had not joined completely.
+    /// The node was one of several, or had not finished joining.
     Replaceable,
-    /// Its raft log cannot be read, for this reason, so it may have been any.
+    /// The node's role is unknown, because its Raft log cannot be read for the given reason.
     Unknown(NodeError),
 }
 
-/// Opens the ledger of an earlier node, if that was the last voter of its service.
+/// Determines the previous node's role, and opens its ledger if it was the service's last voter.
 ///
 /// # Errors
-/// The disk fails, or the files of the last node are damaged: no other node could admit it.
+/// Fails on a disk error, or if the last voter's files are corrupt, because no other node could readmit it.
 pub(super) fn earlier_node(plan: &Plan<'_>, machine: &Machine) -> Result<EarlierNode> {
     let keystore = plan.open_keystore(&machine.disk)?;
     let identity = keystore.identity()?;
@@ -259,7 +262,8 @@ pub(super) fn earlier_node(plan: &Plan<'_>, machine: &Machine) -> Result<Earlier
             match member_role(&options, &identity.node_key.public().id()) {
                 Ok(MemberRole::Last) => Err(unreadable(why, &keystore, plan.config)),
                 Ok(_) => {
-                    // Of a node that has not joined completely, for example. The service knows more.
+                    // The files may belong to a node that never finished joining, for example. The running service has
+                    // more recent state.
                     tracing::warn!(%why, "ignoring the previous node's files and joining as a new node");
                     Ok(EarlierNode::Replaceable)
                 }
@@ -269,7 +273,7 @@ pub(super) fn earlier_node(plan: &Plan<'_>, machine: &Machine) -> Result<Earlier
     }
 }
 
-/// Finds a file of an earlier node.
+/// Finds a file or directory left by a previous node.
 fn leftover(disk: &dyn Disk, config: &Config) -> Result<Option<PathBuf>> {
     let ledger = &config.ledger.directory;
     let state = &config.state_directory;
@@ -294,10 +298,11 @@ fn leftover(disk: &dyn Disk, config: &Config) -> Result<Option<PathBuf>> {
     Ok(snapshot.map(|name| snapshots.join(name)))
 }
 
-/// Renames the directories of the earlier node to `….earlier`, in place of those of the node before it.
+/// Renames the previous node's directories to `….earlier`, replacing any directories that were set aside before.
 ///
 /// # Errors
-/// [`NodeError::SetAside`], for example if one is a mount point. Nothing is changed then.
+/// Returns [`NodeError::SetAside`] if a directory cannot be renamed, for example because it is a mount point. In that
+/// case nothing is changed.
 pub(super) fn set_aside(config: &Config) -> Result {
     let directories = [
         &config.ledger.directory,
@@ -315,7 +320,7 @@ pub(super) fn set_aside(config: &Config) -> Result {
         };
         if let Err(why) = removed {
             for (directory, aside) in renamed {
-                // The error names the first failure.
+                // Ignore rollback errors, so that the original failure is the one reported.
                 let _ = std::fs::rename(aside, directory);
             }
             return Err(NodeError::SetAside {

@@ -1,4 +1,4 @@
-//! The messages between a joining node and the service: JSON with the members of CCF's, and a few more.
+//! The messages exchanged between a joining node and the service. They are JSON with CCF's fields plus a few more.
 
 use std::collections::BTreeMap;
 
@@ -11,14 +11,14 @@ use serde_json::Value;
 
 use crate::config::{Address, Network};
 
-/// Path of the request to join, and of the questions for its outcome.
+/// Path for submitting a join request and polling its status.
 pub(crate) const JOIN_PATH: &str = "/node/join";
-/// Path that returns a nonce for the evidence.
+/// Path that returns a nonce for the joining node to bind into its evidence.
 pub(crate) const NONCE_PATH: &str = "/node/join/nonce";
 
 /// Maximum length of an address, in bytes.
 const MAX_ADDRESS: usize = 300;
-/// Maximum number of interfaces of a node.
+/// Maximum number of RPC interfaces per node.
 const MAX_INTERFACES: usize = 16;
 /// Maximum size of the data attached to a node, in bytes.
 const MAX_NODE_DATA: usize = 64 << 10;
@@ -26,31 +26,30 @@ const MAX_NODE_DATA: usize = 64 << 10;
 /// Maximum size of a signed statement, in bytes.
 const MAX_STATEMENT: usize = 64 << 10;
 
-/// `POST /node/join`. The key of the node is that of its TLS certificate.
+/// The body of `POST /node/join`. The node's key is taken from its TLS client certificate.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct JoinRequest {
-    /// Signed statement about the host data of the node, in base64.
+    /// A signed statement about the node's host data, in base64.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) code_transparent_statement: Option<String>,
-    /// Signing request for the node certificate, PEM.
+    /// The signing request for the node certificate, in PEM format.
     pub(crate) certificate_signing_request: String,
-    /// Highest level of formats that the node supports.
+    /// The highest format level that the node supports.
     #[serde(default = "first_format_level")]
     pub(crate) format_level: u64,
-    /// Whether the node keeps its key for ledger secrets over a restart.
+    /// Whether the node retains its encryption key for ledger secrets across restarts.
     #[serde(default)]
     pub(crate) keeps_encryption_key: bool,
     /// Data that the operator attaches to the node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) node_data: Option<Value>,
-    /// The addresses of the node.
     pub(crate) node_info_network: Addresses,
-    /// The nonce that the evidence binds, in base64; none if its source binds the key alone.
+    /// The nonce that the evidence binds, in base64. Absent if the evidence source can bind only the key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) nonce: Option<String>,
-    /// RSA key for ledger secrets, PEM.
+    /// The PEM-encoded RSA public key to which ledger secrets are encrypted.
     pub(crate) public_encryption_key: String,
-    /// The evidence.
+    /// The node's attestation evidence.
     pub(crate) quote_info: QuoteInfo,
 }
 
@@ -58,12 +57,12 @@ fn first_format_level() -> u64 {
     1
 }
 
-/// Addresses of a node.
+/// A node's network addresses.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Addresses {
-    /// For other nodes.
+    /// The interface that other nodes connect to.
     pub(crate) node_to_node_interface: Interface,
-    /// For clients, by name.
+    /// The client-facing interfaces, keyed by name.
     pub(crate) rpc_interfaces: BTreeMap<String, Interface>,
 }
 
@@ -79,12 +78,12 @@ impl Addresses {
     }
 }
 
-/// The addresses of an interface.
+/// An interface's bind address and published address.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Interface {
-    /// `host:port` on which the node listens.
+    /// The `host:port` on which the node listens.
     pub(crate) bind_address: String,
-    /// `host:port` under which others reach it.
+    /// The `host:port` at which others can reach the interface.
     pub(crate) published_address: String,
 }
 
@@ -97,7 +96,7 @@ impl Interface {
     }
 }
 
-/// Evidence as in `nodes.info`; binary members are in base64.
+/// Attestation evidence in the format of `nodes.info`. Binary fields are base64-encoded.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct QuoteInfo {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -109,73 +108,69 @@ pub(crate) struct QuoteInfo {
     pub(crate) uvm_endorsements: Option<String>,
 }
 
-/// The response to a join request, and to `GET /node/join`. Contains the service key, so it has no `Debug`.
+/// The response to `POST` and `GET /node/join`. It does not implement `Debug`, because it contains the service key.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct JoinResponse {
-    /// Keys and nodes of the service, for a trusted node; `None` for others.
+    /// The service's keys and nodes. Present only if the joining node is trusted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) network_info: Option<NetworkInfo>,
-    /// The id of the node.
     pub(crate) node_id: String,
-    /// `Pending` or `Trusted`.
+    /// The joining node's status: `Pending` or `Trusted`.
     pub(crate) node_status: String,
 }
 
-/// Keys of the service, and its nodes.
+/// The service's keys and nodes, as sent to a trusted node.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct NetworkInfo {
-    /// `iss` and `sub` of COSE ledger signatures.
+    /// The `iss` and `sub` claims of the ledger's COSE signatures.
     pub(crate) cose_signatures_config: CoseClaims,
-    /// The certificate that the service has issued to the node, PEM.
+    /// The PEM certificate that the service has issued to the joining node.
     pub(crate) endorsed_certificate: String,
-    /// The service key.
     pub(crate) identity: ServiceIdentity,
-    /// All ledger secrets.
     pub(crate) ledger_secrets: Vec<LedgerSecret>,
-    /// The trusted nodes, without the one that joins.
+    /// The trusted nodes, excluding the joining node.
     pub(crate) nodes: Vec<Peer>,
     /// How the service resumes after a restart.
     pub(crate) resume: ResumeMode,
-    /// A committed transaction with the record of the node.
+    /// The ID of a committed transaction whose state contains the joining node's record.
     pub(crate) transaction_id: String,
 }
 
-/// The key and certificate of the service, PEM.
+/// The service's certificate and private key, in PEM format.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ServiceIdentity {
     pub(crate) cert: String,
     pub(crate) priv_key: String,
 }
 
-/// The claims of COSE ledger signatures.
+/// The CWT claims in the ledger's COSE signatures.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct CoseClaims {
     pub(crate) issuer: String,
     pub(crate) subject: String,
 }
 
-/// A ledger secret.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct LedgerSecret {
-    /// The first seqno that it applies to.
+    /// The first seqno that this secret encrypts.
     pub(crate) version: u64,
-    /// The key, in hexadecimal.
+    /// The hex-encoded key.
     pub(crate) key: String,
 }
 
-/// A node that the joining one can fetch the ledger from.
+/// A node from which the joining node can fetch the ledger.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Peer {
-    /// Its id, which is the SHA-256 of its key.
+    /// The peer's node ID, which is the SHA-256 hash of its public key.
     pub(crate) node_id: String,
-    /// Its node-to-node address.
+    /// The peer's node-to-node address.
     pub(crate) address: String,
 }
 
 /// The response to `GET /node/join/nonce`.
 #[derive(Debug, Deserialize)]
 pub(crate) struct NonceResponse {
-    /// 32 bytes in base64.
+    /// The 32-byte nonce, in base64.
     pub(crate) nonce: String,
 }
 
@@ -190,10 +185,10 @@ fn nonce(text: &str) -> Option<[u8; 32]> {
 }
 
 impl JoinRequest {
-    /// Parses a request and checks everything that will be recorded.
+    /// Parses a join request and validates every field that will be recorded in the ledger.
     ///
     /// # Errors
-    /// 400 `InvalidInput` with the name of the member.
+    /// Returns 400 `InvalidInput` with the name of the offending field.
     pub(crate) fn parse(body: &[u8]) -> Result<Self> {
         let request = from_kept_json(body).map_err(|why| invalid(why.to_string()))?;
         let request: Self = serde_json::from_value(request).map_err(|why| invalid(why.to_string()))?;
@@ -233,10 +228,10 @@ impl JoinRequest {
             .map_err(|why| invalid(format!("public_encryption_key: {why}")))
     }
 
-    /// Returns the signed statement about the host data, if there is one.
+    /// Decodes the signed statement about the node's host data, if there is one.
     ///
     /// # Errors
-    /// 400 `InvalidInput` if it is not base64, or too long.
+    /// Returns 400 `InvalidInput` if the statement is not valid base64 or is too long.
     pub(crate) fn host_data_statement(&self) -> Result<Option<Vec<u8>>> {
         let Some(text) = &self.code_transparent_statement else {
             return Ok(None);
@@ -253,10 +248,10 @@ impl JoinRequest {
         decoded.map(Some).ok_or_else(invalid)
     }
 
-    /// Returns the nonce, if there is one.
+    /// Decodes the nonce, if there is one.
     ///
     /// # Errors
-    /// 400 `InvalidInput` if it is not 32 bytes.
+    /// Returns 400 `InvalidInput` if the nonce is not 32 bytes of base64.
     pub(crate) fn nonce(&self) -> Result<Option<[u8; 32]>> {
         let Some(text) = &self.nonce else { return Ok(None) };
         let invalid = || {
@@ -282,7 +277,7 @@ fn check_interface(name: &str, interface: &Interface) -> Result {
     Ok(())
 }
 
-/// The refusal of a request that is not as documented.
+/// Returns the 400 `InvalidInput` error for a malformed join request.
 pub(crate) fn invalid(why: impl std::fmt::Display) -> ApiError {
     ApiError::bad_request("InvalidInput", format!("The join request is invalid: {why}."))
 }
@@ -293,7 +288,7 @@ pub(crate) mod tests {
 
     use super::*;
 
-    /// Returns a request of a virtual node, without evidence.
+    /// Returns a join request from a virtual node, without evidence.
     pub(crate) fn request(encryption_key: &str) -> Value {
         let interface = json!({ "bind_address": "127.0.0.1:1", "published_address": "node:1" });
         json!({

@@ -22,7 +22,7 @@ use crate::{
     },
 };
 
-/// Joins the service, and returns once this node has caught up with a state that names it as trusted.
+/// Joins the service, and returns once this node has caught up to a state that lists it as trusted.
 pub(crate) async fn start(
     plan: Plan<'_>,
     command: &Join,
@@ -62,11 +62,12 @@ pub(crate) async fn start(
     follow(Plan { attested, ..plan }, machine, keys, build_digest).await
 }
 
-/// Returns the address of another node of the service, which can admit this one in place of the earlier one. The raft log of that one
-/// cannot be read, for the reason `why`. After a power loss on all machines, the others may come late.
+/// Waits for another node of the service that can admit this node in place of the previous node, and returns its
+/// address. `why` is the reason why the previous node's Raft log cannot be read. Waiting is necessary because the other
+/// nodes may come up later after a power loss on all machines.
 ///
 /// # Errors
-/// [`NodeError::NoOther`] if the ledger names no other node: this may have been the last one.
+/// Returns [`NodeError::NoOther`] if the ledger lists no other node, because the previous node may have been the last.
 async fn wait_for_other(applicant: &Applicant<'_>, why: NodeError) -> Result<String> {
     let config = applicant.config;
     let state = recover::public_state(config);
@@ -94,7 +95,7 @@ async fn wait_for_other(applicant: &Applicant<'_>, why: NodeError) -> Result<Str
     }
 }
 
-/// Gets the ledger from the other nodes, and follows it.
+/// Fetches the ledger from the other nodes and starts replicating it.
 async fn follow(plan: Plan<'_>, machine: Machine, keys: Keys, build_digest: JoinHandle<String>) -> Result<Started> {
     let disk = machine.disk.clone();
     let config = plan.config;
@@ -148,7 +149,7 @@ async fn follow(plan: Plan<'_>, machine: Machine, keys: Keys, build_digest: Join
     Ok(started)
 }
 
-/// Logs the progress of fetching the ledger, at most every few seconds.
+/// Returns a callback that logs the progress of fetching the ledger, at most once every few seconds.
 fn log_progress() -> impl Fn(FetchProgress) + Send + Sync {
     const INTERVAL: Duration = Duration::from_secs(5);
     let logged = supervisor::Mutex::new(Instant::now());
@@ -161,7 +162,7 @@ fn log_progress() -> impl Fn(FetchProgress) + Send + Sync {
     }
 }
 
-/// Waits until the state of this node includes transaction `since`, which names it as trusted.
+/// Waits until this node's state includes transaction `since` and lists the node as trusted.
 async fn catch_up(replica: &Replica, node_id: &str, since: TxId) -> Result {
     let mut publications = replica.watch_committed();
     loop {

@@ -15,33 +15,32 @@ use crate::{
     },
 };
 
-/// Keys that open the ledger of their service.
+/// Stored keys that successfully open their service's ledger, together with the opened ledger.
 pub(crate) struct Intact {
     pub(crate) keystore: Keystore,
     pub(crate) identity: Identity,
     pub(crate) ledger: OpenedLedger,
 }
 
-/// The keys in the state directory of a service to recover.
+/// The condition of the keys in the state directory of a service that is to be recovered.
 pub(super) enum StoredKeys {
-    /// There are none, or only remains that no restart can use.
+    /// There are no keys, or only remnants that a restart cannot use.
     Lost,
-    /// The service can be restarted with them.
+    /// The keys are intact, so the service can be restarted instead.
     Intact(Box<Intact>),
-    /// They are readable, but do not open the ledger.
+    /// The keys are readable, but do not open the ledger.
     Misfit {
-        /// The key of the service that they belong to.
+        /// The public key of the service to which the stored keys belong.
         service: PublicKey,
-        /// Why the ledger cannot be opened.
         why: ReplicationError,
     },
 }
 
 impl StoredKeys {
-    /// Reads the keys, and tries them on the ledger. Changes nothing.
+    /// Reads the stored keys and tries to open the ledger with them. Changes nothing.
     ///
     /// # Errors
-    /// The disk fails: the keys may be intact.
+    /// Fails on a disk error, because the keys may still be intact.
     pub(super) fn read(plan: &Plan<'_>, machine: &Machine) -> Result<Self> {
         let disk = &machine.disk;
         let state = &plan.config.state_directory;
@@ -54,7 +53,7 @@ impl StoredKeys {
         let (identity, StoredLedgerSecrets { secrets, next }, keystore) = match read {
             Ok(found) => found,
             Err(KeystoreError::Disk(why)) => return Err(why.into()),
-            // The sealing key of this protected node was in the memory of a process that has ended.
+            // This TEE node's sealing key existed only in the memory of a process that has exited.
             Err(KeystoreError::NoKey { .. }) if plan.guest.is_some() => return Ok(Self::Lost),
             Err(why) => return Ok(Self::lost(why)),
         };
@@ -83,11 +82,13 @@ impl StoredKeys {
         Self::Lost
     }
 
-    /// Checks that a recovery drops no keys by mistake: those of the service in the ledger, while another part of the
-    /// state directory may be missing. `ledger` is the state of its public tables.
+    /// Checks that a recovery would not discard valid keys by mistake. The stored keys may belong to the service in the
+    /// ledger, and fail only because another part of the state directory is missing. `ledger` holds the ledger's public
+    /// tables.
     ///
     /// # Errors
-    /// [`NodeError::KeysRemain`], unless the operator has named the service to recover.
+    /// Returns [`NodeError::KeysRemain`] in that case, unless the operator has explicitly specified the service to
+    /// recover.
     pub(super) fn check_abandoned(self, ledger: &State, command: &Recover, state: &Path) -> Result {
         let Self::Misfit { service, why } = self else {
             return Ok(());
@@ -104,7 +105,8 @@ impl StoredKeys {
     }
 }
 
-/// Returns why a service whose ledger was opened cannot be restarted, if so.
+/// Returns the reason why a service cannot be restarted even though its ledger could be opened, or `None` if it can be
+/// restarted.
 fn obstacle(ledger: &OpenedLedger, identity: &Identity, directory: &Path) -> Result<Option<String>> {
     if let Err(why) = ledger.check_resumes(&identity.node_key.public().id()) {
         return Ok(Some(why.to_string()));

@@ -1,10 +1,10 @@
-//! Checks of a configuration without a start.
+//! Tests of checking a configuration without starting the node.
 
 use super::*;
 use crate::startup::check::{StartEffect, check};
 
 impl Fixture {
-    /// Checks the configuration, and that this changes nothing.
+    /// Checks the configuration, and asserts that the check changes no files.
     fn checked(&self) -> Result<StartEffect, String> {
         let before = self.image();
         let refuse = |constitution: &str| match constitution {

@@ -1,10 +1,10 @@
-//! Traces of a service whose directories are gone.
+//! Tests of detecting traces of a previous service whose directories are gone.
 
 use super::*;
 use crate::startup::existing::{check_working_directory, refuse_leftovers};
 
 impl Fixture {
-    /// Empties the directories, like a volume that was emptied or is not mounted.
+    /// Empties the node's directories, as if the volume had been wiped or were not mounted.
     fn empty(&self) {
         for name in ["chunks/ledger", "data/ledger.state", "snapshots"] {
             let directory = self.path(name);
@@ -29,7 +29,7 @@ async fn a_service_with_emptied_directories_is_not_replaced_without_the_option()
     ] {
         assert!(why.contains(part), "{part} is not in: {why}");
     }
-    // Nor from another directory than that of the configuration and the certificate.
+    // The start is also refused from a directory other than the one that holds the configuration and the certificate.
     let mut moved = fixture.config.clone();
     moved["command"]["service_certificate_file"] = json!("service_cert.pem");
     let file = Some(fixture.path("node.json"));
@@ -54,7 +54,7 @@ async fn a_service_with_emptied_directories_is_not_replaced_without_the_option()
 #[tokio::test]
 async fn a_first_start_needs_no_option() {
     let fixture = Fixture::new();
-    // A container can only mount an existing file.
+    // Create an empty certificate file, as a container needs for a file mount.
     fs::write(fixture.path("service_cert.pem"), "").unwrap();
     let founded = fixture.run().await;
     fixture.empty();
@@ -81,7 +81,7 @@ async fn snapshots_without_their_service_are_named() {
     fixture.run().await;
 }
 
-/// The configuration is in a directory of its own, and names member certificates beside the ledger.
+/// The configuration file is in a separate directory, and refers to member certificates that are next to the ledger.
 #[tokio::test]
 async fn a_service_beside_the_files_of_its_configuration_is_found() {
     let fixture = Fixture::new();
@@ -108,7 +108,7 @@ async fn a_service_beside_the_files_of_its_configuration_is_found() {
     assert!(why.contains(&next), "{why}");
     check(&config, fixture.root.path()).unwrap();
     check(&config, elsewhere.path()).unwrap();
-    // Another service with the same initial members.
+    // A different published address indicates another service that has the same initial members.
     config["network"]["rpc_interfaces"]["primary_rpc_interface"]["published_address"] = json!("127.0.0.1:9090");
     check(&config, Path::new("/")).unwrap();
 }

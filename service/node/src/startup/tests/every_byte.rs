@@ -1,5 +1,5 @@
-//! Modifies every file that a start reads, at every offset: the start is refused and changes nothing, or the byte has
-//! no meaning and is listed here. Acknowledged writes are never lost.
+//! Modifies every file that startup reads, at every offset. Either startup must fail without changing anything, or the
+//! byte must be listed here as insignificant. Acknowledged writes must never be lost.
 
 use std::{
     collections::BTreeSet,
@@ -12,9 +12,10 @@ use disk::{Disk, SimDisk};
 
 use super::simulated::{Clients, End, LEDGER, Node, STATE, Write, files, for_all, one_in};
 
-/// Files up to this length are modified at every byte; longer ones around each frame and at some offsets between.
+/// Files up to this length are modified at every byte. Longer files are modified around each frame boundary and at some
+/// offsets in between.
 const SMALL: usize = 4096;
-/// Number of offsets between.
+/// Number of offsets between frame boundaries at which a long file is modified.
 const SPREAD: usize = 80;
 
 const WRITES: [Write; 12] = [
@@ -36,25 +37,24 @@ static NODE: LazyLock<Node> = LazyLock::new(Node::new);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Change {
-    /// Flips the lowest bit of this byte.
+    /// Flips the lowest bit of the byte at this offset.
     Flip(usize),
-    /// Truncates the file here.
+    /// Truncates the file at this offset.
     Cut(usize),
-    /// Removes the file.
     Remove,
 }
 
-/// A file, with the frames that tell which of its bytes have a meaning.
+/// A file's content, with the Raft log frames that determine which of its bytes are significant.
 struct File {
     path: PathBuf,
     bytes: Vec<u8>,
     frames: Vec<Frame>,
 }
 
-/// A frame of the raft log.
+/// A frame in the Raft log.
 struct Frame {
     place: Range<usize>,
-    /// Whether it contains transactions.
+    /// Whether the frame contains transactions.
     is_batch: bool,
 }
 
@@ -92,7 +92,7 @@ impl File {
         changes.step_by(one_in(32)).chain([Change::Remove]).collect()
     }
 
-    /// Returns why a change has no meaning, if so.
+    /// Returns the reason why a change to this file is harmless, or `None` if startup must detect it.
     fn without_meaning(&self, change: Change, is_last: bool) -> Option<&'static str> {
         let name = self.name();
         let directory = self.path.parent().unwrap();
@@ -114,7 +114,7 @@ impl File {
         match change {
             Change::Cut(at) if at >= end => Some("a segment is longer than its frames"),
             Change::Flip(at) if at >= end && is_last => Some("after the last frame of the raft log"),
-            // Only the write of the last frame can have been interrupted.
+            // Only the last frame can have been cut short by an interrupted write.
             Change::Cut(at) if is_last => self.is_behind_transactions(at),
             Change::Flip(at) if is_last && at >= self.frames.last()?.place.start => self.is_behind_transactions(at),
             _ => None,
@@ -127,7 +127,7 @@ impl File {
     }
 }
 
-/// The frames of a segment, as the format of the raft log has them.
+/// Splits a Raft log segment into its frames.
 fn frames(bytes: &[u8]) -> Vec<Frame> {
     let mut at = 16;
     let mut frames = Vec::new();
@@ -143,7 +143,8 @@ fn frames(bytes: &[u8]) -> Vec<Frame> {
     frames
 }
 
-/// A disk with all kinds of files: two processes have written, and a third lost power before its first write.
+/// Builds a disk with every kind of file. Two processes have written to it, and a third lost power before its first
+/// write.
 fn scene() -> (SimDisk, Clients) {
     let disk = SimDisk::new();
     let mut clients = Clients::default();
@@ -179,7 +180,8 @@ fn apply(disk: &SimDisk, file: &File, change: Change) {
     }
 }
 
-/// Starts on a modified file. Returns `None` if the start is refused, else why the change has no meaning.
+/// Starts the node after applying `change` to a file. Returns `None` if startup is rejected, and otherwise the reason
+/// why the change is harmless.
 fn start(
     scene: &(SimDisk, Clients),
     file: &File,
@@ -241,7 +243,7 @@ fn every_byte_that_a_start_reads_counts_or_is_listed() {
     assert_eq!(listed.len(), 7, "{listed:?}");
 }
 
-/// No signature covers the last entry, and the raft log has no copy of it.
+/// The last entry is a special case, because no signature covers it and the Raft log has no copy of it.
 #[test]
 fn the_last_entry_of_a_ledger_that_ends_with_a_chunk_counts() {
     let disk = SimDisk::new();
@@ -249,7 +251,7 @@ fn the_last_entry_of_a_ledger_that_ends_with_a_chunk_counts() {
     NODE.live_until_the_log_is_cut(&disk, &mut clients, &[("a", |write| write.with_chunk_after())]);
     let scene = (disk.restart(), clients);
     let file = File::read(&scene.0, files(&scene.0, Path::new(LEDGER)).pop().unwrap());
-    // The offsets of the entries follow them. Header, GCM tag, IV and length of the remainder have 44 bytes.
+    // The chunk's position table follows the entries. An entry's header, GCM tag, IV and length field take 44 bytes.
     let last = u32::from_le_bytes(*file.bytes.last_chunk().unwrap()) as usize;
     let changes: Vec<_> = (last..last + 44).map(Change::Flip).collect();
     let results = for_all(&changes, |change| start(&scene, &file, *change, false));

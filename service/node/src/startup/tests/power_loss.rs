@@ -1,5 +1,5 @@
-//! Power loss at every disk operation of creating and restarting a service: keys, secrets, raft log, chunks, snapshots
-//! and index files.
+//! Simulates power loss at every disk operation while a service is created and restarted. Covers keys, secrets, the
+//! Raft log, chunks, snapshots and index files.
 
 use std::sync::LazyLock;
 
@@ -7,7 +7,7 @@ use disk::SimDisk;
 
 use super::simulated::{Clients, End, Node, Write, for_all, one_in};
 
-/// Number of random outcomes of one power loss.
+/// Number of random disk states that are tried for each power loss.
 const SURVIVALS: u64 = 3;
 
 const FIRST: [Write; 3] = [
@@ -23,7 +23,7 @@ const SECOND: [Write; 3] = [
 
 static NODE: LazyLock<Node> = LazyLock::new(Node::new);
 
-/// A stage in the life of a node: the disk and clients before it, and how many operations it takes.
+/// One run of a node: the disk and clients before the run, its writes, and the number of disk operations that it takes.
 struct Scene {
     disk: SimDisk,
     clients: Clients,
@@ -31,7 +31,7 @@ struct Scene {
     operations: u64,
 }
 
-/// A new service, a restart from a snapshot, and a second restart.
+/// Returns three scenes: creating a service, restarting from a snapshot, and restarting a second time.
 fn scenes() -> Vec<Scene> {
     let mut disk = SimDisk::new();
     let mut clients = Clients::default();
@@ -50,8 +50,8 @@ fn scenes() -> Vec<Scene> {
     scenes
 }
 
-/// Simulates a power loss before an operation, and possibly another one during the next start. Returns the failure, if
-/// any.
+/// Simulates a power loss before the given disk operation, and possibly another during the next start. Returns an error
+/// that describes any failure.
 fn crash(scene: &Scene, operation: u64, omitted: Option<&'static str>) -> Result<(), String> {
     let disk = scene.disk.copy();
     let mut clients = scene.clients.clone();
@@ -78,7 +78,7 @@ fn crash(scene: &Scene, operation: u64, omitted: Option<&'static str>) -> Result
     Ok(())
 }
 
-/// All operations of all scenes.
+/// Returns every pair of scene and disk operation.
 fn places(scenes: &[Scene]) -> Vec<(&Scene, u64)> {
     scenes
         .iter()
@@ -103,7 +103,7 @@ fn the_power_may_fail_at_every_operation_of_a_start() {
 fn every_sync_of_a_start_is_needed() {
     let scenes = scenes();
     let mut all = places(&scenes);
-    // The later the power fails, the more depends on the sync.
+    // Try the last operations first, because more depends on a sync the later the power fails.
     all.sort_by_key(|(scene, at)| scene.operations - at);
     for what in [
         "content of a replaced file",

@@ -1,4 +1,4 @@
-//! Restarts on a simulated processor of SEV-SNP, whose derived keys seal those of the node.
+//! Restart tests on a simulated SEV-SNP CPU, whose derived keys seal the node's keys.
 
 #[path = "../../../../../tests/suites/src/processor/chip.rs"]
 mod chip;
@@ -18,11 +18,11 @@ use chip::{Chip, Claims};
 
 const SEALED_KEY: &str = "sealing_key.sealed";
 
-/// A guest of SEV-SNP on a simulated processor.
+/// An SEV-SNP guest on a simulated CPU.
 #[derive(Clone)]
 pub(crate) struct Guest {
     chip: Arc<Chip>,
-    /// Secret of the chip, from which it derives keys.
+    /// The chip secret from which keys are derived.
     secret: [u8; 32],
     policy: u64,
     claims: Claims,
@@ -39,7 +39,7 @@ impl Guest {
         }
     }
 
-    /// The same guest after an update of the security processor's firmware, or before it.
+    /// Returns the same guest with a different version of the security processor's firmware.
     fn with_firmware(&self, version: u8) -> Self {
         let mut other = self.clone();
         other.claims.committed[6] = version;
@@ -52,7 +52,8 @@ impl Guest {
         other
     }
 
-    /// Returns the guest as a node finds it behind an agent, which binds no nonce and derives no keys.
+    /// Returns the guest as a node sees it through an attestation agent, which can neither bind a nonce nor derive
+    /// keys.
     pub(crate) fn behind_agent(&self) -> Option<attestation::Guest> {
         Some(attestation::Guest {
             source: Arc::new(Agent(self.clone())),
@@ -61,7 +62,7 @@ impl Guest {
         })
     }
 
-    /// Returns the guest as a node finds it.
+    /// Returns the guest as a node sees it with direct access to evidence and derived keys.
     pub(crate) fn found(&self) -> Option<attestation::Guest> {
         let guest = Arc::new(self.clone());
         Some(attestation::Guest {
@@ -88,7 +89,7 @@ impl Source for Guest {
     }
 }
 
-/// The attestation agent of a container.
+/// A mock of a container's attestation agent.
 struct Agent(Guest);
 
 impl Source for Agent {
@@ -127,7 +128,7 @@ impl DerivedKeys for Guest {
 }
 
 impl Fixture {
-    /// A node in a guest.
+    /// Creates a fixture for a node that runs in `guest`.
     fn in_guest(guest: &Guest) -> Self {
         Self {
             guest: guest.found(),
@@ -221,7 +222,7 @@ async fn only_the_same_guest_on_the_same_processor_opens_the_keys() {
         );
         assert!(why.contains("`command.type` to Recover"), "{why}");
     }
-    // The host may offer a sealing key of its own.
+    // A plaintext sealing key planted by the host must be ignored.
     fixture.guest = others[0].1.found();
     fs::write(fixture.state("sealing.key"), [7; 32]).unwrap();
     assert!(fixture.refused().await.contains("this guest cannot unseal its keys"));
@@ -229,7 +230,7 @@ async fn only_the_same_guest_on_the_same_processor_opens_the_keys() {
 
     fixture.guest = guest.found();
     assert_eq!(fixture.run().await, service);
-    // After an update of the program, the members bring it back.
+    // After a software update changes the measurement, the members must recover the service.
     fixture.guest = others[0].1.found();
     fixture.config["command"]["type"] = json!("Recover");
     let recovered = fixture.run().await;
@@ -294,7 +295,7 @@ async fn a_damaged_sealing_key_is_refused_by_name() {
     assert_eq!(fixture.run().await, service);
 }
 
-/// An update of the firmware replaces the file with the sealing key during the restart.
+/// After a firmware update, the restart rewrites the sealing key file.
 #[test]
 fn the_power_may_fail_at_every_operation_of_a_protected_restart() {
     let guest = Guest::new();

@@ -1,4 +1,4 @@
-//! Recoveries: what they accept and refuse, and power loss at every disk operation of one.
+//! Tests of what disaster recovery accepts and rejects, and of power loss at every disk operation during a recovery.
 
 use std::sync::LazyLock;
 
@@ -10,7 +10,7 @@ use super::{
 };
 
 impl Fixture {
-    /// Creates and opens a service; returns its certificate.
+    /// Creates and opens a service, and returns its certificate.
     async fn run_open(&self) -> String {
         let started = self.start().await.unwrap();
         open_service(&started).await;
@@ -18,7 +18,7 @@ impl Fixture {
         started.identity.service_certificate.to_pem()
     }
 
-    /// Sets `command.type` to Recover. `earlier` is the certificate to name, if any.
+    /// Sets `command.type` to `Recover`. `earlier` is the previous service certificate to configure, if any.
     fn set_recover(&mut self, earlier: Option<&str>) {
         self.config["command"]["type"] = json!("Recover");
         let file = self.path("earlier.pem");
@@ -68,7 +68,7 @@ async fn a_service_with_its_keys_is_restarted_instead() {
     started.replica.stop().await.unwrap();
     drop(started);
 
-    // A part of the state directory is missing, for example because a volume is not mounted.
+    // Simulate a missing part of the state directory, as if a volume were not mounted.
     let log = fixture.state("log");
     fs::rename(&log, fixture.path("log")).unwrap();
     let why = fixture.refused().await;
@@ -116,7 +116,8 @@ async fn a_service_that_restarts_by_recovery_only_is_recovered_with_its_keys() {
 static NODE: LazyLock<Node> = LazyLock::new(Node::new);
 static RECOVERING: LazyLock<Node> = LazyLock::new(|| Node::with_command("Recover"));
 
-/// A disk on which an open service has lost its sealing key, like a protected node with each restart.
+/// Builds a disk on which an open service has lost its sealing key, as happens on every restart to a TEE node whose key
+/// exists only in memory.
 fn scene() -> (SimDisk, Clients) {
     let disk = SimDisk::new();
     let mut clients = Clients::default();
@@ -130,13 +131,15 @@ fn scene() -> (SimDisk, Clients) {
     .unwrap();
     let disk = disk.restart();
     disk.remove(&Path::new(STATE).join("sealing.key")).unwrap();
-    // Another node has asked to join, and nothing can open this file any more.
+    // Add an encryption key file, as if another node had asked to join. Without the sealing key, the file can no longer
+    // be opened.
     disk::write_atomically(&disk, &Path::new(STATE).join("encryption_key.sealed"), b"sealed").unwrap();
     clients.forget_service();
     (disk.restart(), clients)
 }
 
-/// Simulates a power loss before an operation of a recovery. Returns the failure of a later one, if any.
+/// Simulates a power loss before the given disk operation of a recovery. Returns an error if a subsequent recovery
+/// fails.
 fn interrupt((disk, clients): &(SimDisk, Clients), operation: u64) -> Result<(), String> {
     let interrupted = disk.copy();
     interrupted.fail_after(operation);

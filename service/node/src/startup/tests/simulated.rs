@@ -1,4 +1,4 @@
-//! A node on a simulated disk that loses unsynced data, and the knowledge of its clients.
+//! A test node on a simulated disk that loses unsynced data, and a record of what its clients have seen.
 
 use std::{
     path::{Path, PathBuf},
@@ -15,37 +15,37 @@ use replication::Background;
 
 use super::*;
 
-/// The directories of the node. Their parents are created by the first start.
+/// The node's ledger directory. The first start creates its parent, which is also the parent of `STATE`.
 pub(super) const LEDGER: &str = "/srv/cgs/ledger";
 pub(super) const STATE: &str = "/srv/cgs/ledger.state";
 
 const MAP: &str = "public:test.values";
 
-/// The configuration of a node.
+/// The configuration of a test node that runs on a simulated disk.
 pub(super) struct Node {
     config: Arc<Config>,
-    /// The guest of SEV-SNP that the node runs in, if any.
+    /// The SEV-SNP guest in which the node runs, if any.
     pub(super) guest: Option<attestation::Guest>,
-    /// The output files of the node are on the real disk.
+    /// Holds the node's output files, which are on the real disk.
     _place: Fixture,
 }
 
-/// The responses that clients received. Clones serve alternative courses of events.
+/// The responses that clients have received. Clone it to explore alternative sequences of events.
 #[derive(Clone, Default)]
 pub(super) struct Clients {
     service: Option<PublicKey>,
     answered: Vec<(String, TxId)>,
 }
 
-/// A write: its key, and whether a snapshot or the end of a chunk follows.
+/// A test write: its key, and a function that can request a snapshot or the end of a chunk after it.
 pub(super) type Write = (&'static str, fn(PendingTransaction) -> PendingTransaction);
 
-/// The failure of a process.
+/// The way in which a simulated node process failed.
 #[derive(Debug)]
 pub(super) enum End {
-    /// The start was refused, or the process stopped.
+    /// Startup was rejected, or the process stopped.
     Stopped(String),
-    /// The process ran on without an acknowledged write.
+    /// The process kept running although an acknowledged write was missing.
     Lost(String),
 }
 
@@ -58,14 +58,15 @@ impl Node {
         Self::with_command("Start")
     }
 
-    /// A node with this `command.type`.
+    /// Creates a node with the given `command.type`.
     pub(super) fn with_command(command: &str) -> Self {
         let mut fixture = Fixture::new();
         fixture.config["command"]["type"] = json!(command);
         fixture.config["ledger"] = json!({ "directory": LEDGER });
         fixture.config["node_state"] = json!({ "directory": STATE });
         fixture.config["snapshots"] = json!({ "directory": "/srv/cgs/snapshots" });
-        // It would be a trace of the service of another simulated disk.
+        // Discard the service certificate, which would otherwise look like a trace of the service on another simulated
+        // disk.
         fixture.config["command"]["service_certificate_file"] = json!("/dev/null");
         let config = Arc::new(Config::parse(&fixture.config.to_string()).unwrap());
         Self {
@@ -75,7 +76,7 @@ impl Node {
         }
     }
 
-    /// Runs one process: start, writes, end.
+    /// Runs one node process, which starts, performs `writes` and stops.
     pub(super) fn live(&self, disk: &SimDisk, clients: &mut Clients, writes: &[Write]) -> Result<(), End> {
         runtime().block_on(async {
             let started = self.write(disk, clients, writes).await?;
@@ -92,7 +93,7 @@ impl Node {
         });
     }
 
-    /// The same for writes that end with a chunk. The process ends when the raft log is truncated.
+    /// Runs one node process whose `writes` end a ledger chunk, and stops it once the Raft log has been truncated.
     pub(super) fn live_until_the_log_is_cut(&self, disk: &SimDisk, clients: &mut Clients, writes: &[Write]) {
         runtime().block_on(async {
             let started = self.write(disk, clients, writes).await.unwrap();
@@ -137,12 +138,12 @@ fn runtime() -> tokio::runtime::Runtime {
 }
 
 impl Clients {
-    /// Accepts the next service, as clients do after a recovery.
+    /// Forgets the known service key, so that the next service is accepted, as clients do after a recovery.
     pub(super) fn forget_service(&mut self) {
         self.service = None;
     }
 
-    /// Checks that the service is the known one, and has all acknowledged writes.
+    /// Checks that the service has the key that the clients know, and contains every acknowledged write.
     fn check(&mut self, started: &Started) -> Result<(), String> {
         let key = started.identity.service_key.public();
         if self.service.get_or_insert_with(|| key.clone()) != key {
@@ -162,7 +163,7 @@ impl Clients {
     }
 }
 
-/// Lists all files below a directory.
+/// Lists all files under a directory, recursively.
 pub(super) fn files(disk: &dyn Disk, directory: &Path) -> Vec<PathBuf> {
     let paths = disk
         .list(directory)
@@ -180,7 +181,8 @@ pub(super) fn files(disk: &dyn Disk, directory: &Path) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Returns the sampling rate of a thorough test: 1, all cases, with `EVERY_PLACE=1`, which `cargo xtask seeds` sets.
+/// Returns the step size with which an exhaustive test samples its cases. That is `many` by default, or 1 (every case)
+/// if `EVERY_PLACE=1`, which `cargo xtask seeds` sets.
 pub(crate) fn one_in(many: usize) -> usize {
     if std::env::var_os("EVERY_PLACE").is_some() {
         1
@@ -189,7 +191,7 @@ pub(crate) fn one_in(many: usize) -> usize {
     }
 }
 
-/// Runs `work` for all items on all processors, and returns the results in any order.
+/// Runs `work` for every item in parallel on all CPUs, and returns the results in arbitrary order.
 pub(super) fn for_all<T: Sync, R: Send>(all: &[T], work: impl Fn(&T) -> R + Sync) -> Vec<R> {
     let next = AtomicUsize::new(0);
     let results = Mutex::new(Vec::new());

@@ -1,11 +1,11 @@
-//! Unrelated files in the directories of a node.
+//! Tests of unrelated files in a node's directories.
 
 use super::*;
 
 const LEDGER: &str = "chunks/ledger";
 
 impl Fixture {
-    /// Creates a service whose ledger has a complete chunk; returns the name of the chunk.
+    /// Creates a service whose ledger has a complete chunk, and returns the chunk's file name.
     async fn with_complete_chunk(&self) -> String {
         let started = self.start().await.unwrap();
         let mut tx = Tx::new(started.replica.state());
@@ -46,7 +46,7 @@ async fn copies_beside_the_ledger_are_left_alone() {
         format!("{chunk}.bak"),
         format!("{chunk}~"),
         format!(".{chunk}.Xa81Jq"),
-        // Restored from a copy that was made during a write.
+        // An unfinished chunk, as restored from a backup that was taken during a write.
         "ledger_1".into(),
     ];
     for copy in &copies {

@@ -15,7 +15,7 @@ fn part(value: &Value) -> String {
     BASE64_URL_SAFE_NO_PAD.encode(value.to_string())
 }
 
-/// An issuer with one key on P-256.
+/// A mock identity provider with a single P-256 key.
 struct Idp {
     key: SigningKey,
     issuer: &'static str,
@@ -260,7 +260,7 @@ fn signature_times_and_issuer_are_checked_in_this_order() {
     ask(&mut tx, &idp.token(&json!({}))).unwrap();
 }
 
-/// RFC 7519 section 4.1.4.
+/// The current time must be before `exp` (RFC 7519 section 4.1.4).
 #[test]
 fn a_token_is_refused_from_its_expiration_time_on() {
     let idp = Idp::new();
@@ -323,8 +323,8 @@ fn entra_tokens_belong_to_their_tenant() {
     );
 }
 
-/// A default app registration gives tokens of version 1.0, whose audience is the URI of the application if they are requested by
-/// that (MicrosoftDocs/entra-docs, `docs/identity-platform/access-token-claims-reference.md`).
+/// A default app registration issues version 1.0 tokens, whose audience is the application's URI if the client requests
+/// them by that URI (MicrosoftDocs/entra-docs, `docs/identity-platform/access-token-claims-reference.md`).
 #[test]
 fn entra_tokens_of_version_1_are_accepted_and_their_audience_is_explained() {
     let issuer = "https://login.microsoftonline.com/t1/v2.0";
@@ -355,7 +355,7 @@ fn a_workflow_of_github_is_known_by_the_ids_of_its_repository() {
     let token = |subject: &str, id: &str| {
         let claims =
             json!({"sub": subject, "repository": "ada/trial", "repository_id": id, "repository_owner_id": "1"});
-        // This issuer has no `oid`.
+        // GitHub's tokens have no `oid` claim.
         let mut payload = json!({"iss": issuer, "exp": NOW + 60});
         payload
             .as_object_mut()

@@ -1,5 +1,5 @@
-//! Overload: requests beyond the limits fail immediately and can be retried, the others are served, and readers are not
-//! affected.
+//! Backpressure tests. Under overload, excess requests fail immediately and can be retried, the remaining requests are
+//! served, and reads are unaffected.
 
 use std::{future::poll_fn, task::Poll, time::Instant};
 
@@ -13,7 +13,8 @@ const MAX_WAITING: usize = PENDING.slots;
 
 const SOON: Duration = Duration::from_secs(60);
 const SURPLUS: usize = 100;
-/// Requests among the waiting transactions. The others are submitted to the commit path directly, which takes less time.
+/// Number of queued transactions that arrive as HTTP requests. The rest are submitted directly to the commit path,
+/// which is faster.
 const REQUESTS: usize = 100;
 
 async fn open() -> Arc<World> {
@@ -35,7 +36,7 @@ fn refused(world: &World, reason: &str) -> String {
         .to_owned()
 }
 
-/// The commit path is blocked by an exclusive slot.
+/// Holds an exclusive slot to block the commit path, so that writes queue up.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_beyond_the_queue_limit_fail_immediately_and_nothing_is_lost() {
     let world = open().await;
@@ -48,7 +49,7 @@ async fn writes_beyond_the_queue_limit_fail_immediately_and_nothing_is_lost() {
         tx.put("public:app.other", number.to_string(), "v");
         let replica = replica.clone();
         let mut submitted = Box::pin(async move { replica.submit(PendingTransaction::new(tx, [0; 32])).await });
-        // It is waiting once it was polled.
+        // Polling the submission once puts its transaction in the queue.
         let is_waiting = poll_fn(|context| Poll::Ready(submitted.as_mut().poll(context).is_pending()));
         assert!(is_waiting.await);
         others.spawn(submitted);
@@ -111,7 +112,7 @@ async fn writes_beyond_the_queue_limit_fail_immediately_and_nothing_is_lost() {
     }
 }
 
-/// A blocked commit path does not hold its requests forever.
+/// Requests time out instead of waiting forever on a blocked commit path.
 #[tokio::test]
 async fn a_write_timeout_says_that_the_outcome_is_unknown() {
     let world = open().await;
@@ -170,7 +171,7 @@ impl World {
         self.dispatcher.answer(request).await
     }
 
-    /// Leaves responses unread until a request is refused.
+    /// Accumulates unread responses until a request is rejected. Returns the unread responses and the rejection.
     async fn fill_room_for_answers(&self) -> (Vec<HttpResponse>, HttpResponse) {
         let mut unread = Vec::new();
         loop {
@@ -184,7 +185,8 @@ impl World {
     }
 }
 
-/// Unread large responses use up the response memory of the interface, and not the memory of the node.
+/// Large unread responses count against the interface's response memory limit, so they cannot exhaust the node's
+/// memory.
 #[tokio::test]
 async fn unread_responses_use_bounded_memory() {
     let world = open().await;
@@ -221,7 +223,6 @@ async fn unread_responses_use_bounded_memory() {
     assert_eq!(world.unread("/node/api", None).await.status(), 200);
 }
 
-/// A write that conflicts every time fails after a limited number of attempts.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_that_always_conflicts_fails() {
     let world = open().await;
@@ -292,13 +293,13 @@ async fn streams_of_events_are_bounded() {
     assert_eq!(world.unread(STREAM, member).await.status(), 503, "there are 256");
     assert_eq!(refused(&world, "stream"), "9");
     open.clear();
-    // The other streams end once they notice that their clients disconnected.
+    // Retry until the dropped streams notice that their clients have disconnected and release their slots.
     while world.unread(STREAM, member).await.status() != 200 {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
-/// While the response memory is used up, events stay in the ledger, and not in the memory of the node.
+/// While the response memory is exhausted, pending events stay in the ledger instead of being buffered in memory.
 #[tokio::test]
 async fn unread_events_use_bounded_memory() {
     let world = open().await;

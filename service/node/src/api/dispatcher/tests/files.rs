@@ -1,4 +1,4 @@
-//! Downloads of ledger files.
+//! Tests for ledger file downloads.
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use ledger::chunk::{ChunkName, ChunkReader};
@@ -6,7 +6,7 @@ use ledger::chunk::{ChunkName, ChunkReader};
 use super::*;
 
 impl World {
-    /// Sends a request as a member, and returns status, headers and bytes.
+    /// Sends a request as a member and returns the response status, headers and body.
     async fn fetch(&self, method: &str, path: &str, header: Option<(&'static str, &str)>) -> (u16, HeaderMap, Bytes) {
         let headers = header.map(|(name, value)| (name.parse().unwrap(), HeaderValue::from_str(value).unwrap()));
         let certificate = Some(ClientCertificate::from_der(self.member.der()).unwrap());
@@ -28,7 +28,7 @@ impl World {
         )
     }
 
-    /// Returns the path of the chunk that is being written.
+    /// Returns the download path of the ledger chunk that is still being written.
     async fn open_chunk(&self) -> String {
         let path = "/node/ledger_chunk?since=1&include_committed_prefix=true";
         let (status, headers, _) = self.fetch("GET", path, None).await;
@@ -62,7 +62,7 @@ async fn members_read_the_committed_transactions_of_the_open_chunk() {
         read += 1;
     }
     assert_eq!(read, last);
-    // The same transactions are returned later, although the chunk has more by then.
+    // The same path returns the same transactions even after the chunk has grown.
     world.open().await;
     assert_eq!(world.fetch("GET", &path, None).await.2, whole);
     let later = path.replace(&format!("-{last}."), "-999999.");
@@ -99,7 +99,7 @@ async fn downloads_can_be_resumed_and_compared() {
     assert_eq!((status, body.len()), (304, 0));
 }
 
-/// CCF has renamed these paths in 7.0.
+/// CCF renamed the ledger chunk paths in version 7.0.
 #[tokio::test]
 async fn chunks_are_found_under_both_spellings_of_their_path() {
     let world = world().await;

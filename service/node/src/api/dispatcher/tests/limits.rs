@@ -1,4 +1,5 @@
-//! Requests that are too large, too deep, ambiguous or not text are refused with a specific error, and change nothing.
+//! Tests that requests which are too large, too deeply nested, ambiguous or not valid text are rejected with a specific
+//! error and have no effect.
 
 use std::{sync::atomic::Ordering::SeqCst, time::Instant};
 
@@ -27,7 +28,7 @@ fn text(name: &str, value: impl Into<Cbor>) -> (Cbor, Cbor) {
 }
 
 impl World {
-    /// Returns the COSE headers of a request of the member.
+    /// Returns the protected COSE headers for a governance request of type `kind` from the test member.
     fn header(&self, kind: &str) -> Vec<(Cbor, Cbor)> {
         let kid = Cbor::Bytes(self.member.id().into_bytes());
         let mut header = vec![
@@ -42,7 +43,7 @@ impl World {
         header
     }
 
-    /// Signs a message with these headers as the member.
+    /// Builds a COSE_Sign1 message with the given headers and payload, signed with the test member's key.
     fn sign(&self, protected: &[u8], unprotected: Vec<(Cbor, Cbor)>, payload: &[u8]) -> Vec<u8> {
         let protected = Cbor::Bytes(protected.to_vec());
         let payload = Cbor::Bytes(payload.to_vec());
@@ -61,7 +62,7 @@ impl World {
         self.sign(&encode(&Cbor::Map(self.header(kind))), Vec::new(), payload.as_ref())
     }
 
-    /// Signs a proposal with an additional header.
+    /// Returns a signed proposal that carries one extra protected header.
     fn with(&self, label: impl Into<Cbor>, value: impl Into<Cbor>) -> Vec<u8> {
         let mut header = self.header("proposal");
         header.push((label.into(), value.into()));
@@ -82,7 +83,8 @@ impl World {
         self.dispatcher.context.service.committed().state.tx_id().seqno
     }
 
-    /// Checks that each request is refused with this error, quickly and with a short message, and writes nothing.
+    /// Asserts that each request is rejected quickly, with a short message that contains the expected text, and that
+    /// nothing is written.
     async fn refuses(&self, path: &str, cases: Vec<(Vec<u8>, &str)>) {
         let before = self.seqno();
         for (body, says) in cases {
@@ -134,7 +136,7 @@ async fn envelopes_have_limits() {
     let long = "x".repeat(9000);
     let deep = (0..=MAX_NESTING).fold(Cbor::Null, |inner, _| Cbor::Array(vec![inner]));
     let not_text = |mut header: Vec<u8>| {
-        // The message type is not UTF-8.
+        // Corrupt the message type so that it is not valid UTF-8.
         let at = header.windows(8).position(|part| part == b"proposal").unwrap();
         header[at] = 0xff;
         world.sign(&header, Vec::new(), b"{}")
@@ -277,7 +279,8 @@ async fn documents_and_queries_have_limits() {
         ),
     ];
     world.refuses("/app/contracts/c1", cases).await;
-    // The last value counts, as in the reference. Invalid UTF-8 is replaced, and does not match a version.
+    // If a query parameter is repeated, the last value wins, as in Azure CGS. Invalid UTF-8 is decoded lossily, so it
+    // matches no API version.
     let reply = world
         .ask("GET", "/gov/service/info?api-version=nope&api-version=2024-07-01")
         .await;
@@ -298,8 +301,8 @@ async fn an_exclusive_slot_lasts_as_long_as_the_script_budget() {
         Ok(Output::empty())
     };
     world.dispatcher.context.service.write(raise).await.unwrap();
-    // Takes longer than an exclusive slot with the default script budget. Concurrent writes force the request into a
-    // slot.
+    // This proposal takes longer to resolve than an exclusive slot lasts under the default script budget. Concurrent
+    // writes force the request into an exclusive slot.
     let proposal = world.signed("proposal", r#"{"takes":1700}"#);
     let proposing = world.post(CREATE, proposal);
     tokio::pin!(proposing);
@@ -322,7 +325,7 @@ async fn an_exclusive_slot_lasts_as_long_as_the_script_budget() {
     );
 }
 
-/// Anyone with a copy of the ledger can replay signed requests, any number of times and without effect.
+/// Anyone with a copy of the ledger can replay signed requests any number of times, so a replay must have no effect.
 #[tokio::test]
 async fn replayed_requests_run_no_scripts() {
     let engine = Arc::new(Slow::default());
@@ -335,7 +338,7 @@ async fn replayed_requests_run_no_scripts() {
     assert_eq!(engine.calls.load(SeqCst), calls);
 }
 
-/// A slow constitution that never decides.
+/// A mock script engine whose constitution is slow and leaves every proposal open.
 struct Undecided;
 
 impl Engine for Undecided {
@@ -356,7 +359,7 @@ impl Engine for Undecided {
     }
 }
 
-/// A replayed ballot resolves the proposal again (D6), also from another sender.
+/// A replayed ballot causes the proposal to be resolved again (D6), even if the sender is not the member who signed it.
 #[tokio::test]
 async fn replayed_requests_do_not_block_the_member() {
     let world = Arc::new(world_with(Arc::new(Undecided)).await);
@@ -379,7 +382,8 @@ async fn replayed_requests_do_not_block_the_member() {
     assert!(others.len() > 20, "it had to wait for them");
 }
 
-/// Each ballot is checked against the quota that earlier ones have left, even if all are sent at once.
+/// Each ballot is checked against the quota remaining after previous ballots, even if all ballots are sent
+/// concurrently.
 #[tokio::test]
 async fn concurrent_ballots_share_one_quota() {
     let world = Arc::new(world_with(Arc::new(Undecided)).await);

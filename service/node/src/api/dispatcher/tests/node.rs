@@ -1,4 +1,4 @@
-//! Endpoints of `/node`.
+//! Tests for the `/node` endpoints.
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 
@@ -22,7 +22,7 @@ async fn unsupported_features_are_answered_like_empty_ones() {
         (&json!(1000), 6)
     );
     assert_eq!(world.ask("GET", "/node/index/strategies").await.body, json!([]));
-    // Endpoints that only nodes of CCF use among themselves.
+    // CCF uses these endpoints only for node-to-node communication.
     for path in ["/node/create", "/node/network/nodes/set_retired_committed"] {
         let status = world.ask("POST", path).await.status;
         assert!([404, 405].contains(&status), "{path}: {status}");
@@ -94,7 +94,7 @@ async fn requests_are_counted_by_actor_and_status() {
         "cgs_certificate_ends_soon{certificate=\"service\"} 0",
     ];
     let mut page = metrics.page().unwrap();
-    // Transactions are counted after they were answered.
+    // The transaction metrics are updated after the response is sent, so poll for them.
     for _ in 0..1000 {
         if lines.iter().all(|line| page.lines().any(|other| other == *line)) {
             break;

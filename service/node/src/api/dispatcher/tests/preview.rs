@@ -1,4 +1,5 @@
-//! Proposal previews contain nothing signed with the service key, and use one thread however often they are requested.
+//! Tests that proposal previews contain nothing signed with the service key, and occupy at most one thread no matter
+//! how often they are requested.
 
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
@@ -6,7 +7,7 @@ use super::*;
 
 pub(super) const ID: &str = "abababababababababababababababababababababababababababababababab";
 
-/// Writes an Open proposal of the member.
+/// Stores an open proposal from the test member.
 pub(super) async fn propose(world: &World) {
     let info = json!({"proposer_id": world.member.id(), "state": "Open", "ballots": {}}).to_string();
     let change = move |tx: &mut Tx| {
@@ -32,7 +33,8 @@ async fn previewed_certificates_are_not_signed_by_the_service() {
         .find(|write| write["table"] == MADE)
         .unwrap();
     let made = Certificate::from_pem(write["after"].as_str().unwrap()).unwrap();
-    // The record of the service is refused with another key.
+    // The previewed certificate keeps the service's public key, because a service record with a different key would be
+    // rejected.
     assert_eq!(
         (made.subject(), made.public_key()),
         (world.service.subject(), world.service.public_key())
@@ -43,7 +45,7 @@ async fn previewed_certificates_are_not_signed_by_the_service() {
     );
 }
 
-/// Slow scripts, with a count of how many ran concurrently.
+/// A slow mock script engine that records the number of calls and the peak number of concurrent calls.
 #[derive(Default)]
 pub(super) struct Slow {
     running: AtomicUsize,
@@ -67,7 +69,7 @@ impl Engine for Slow {
     }
 }
 
-/// Simulates a stop between a change of the voters and the new decision on open proposals.
+/// Simulates a node that stops after the voters change but before the open proposals are re-evaluated.
 #[tokio::test]
 async fn open_proposals_are_decided_again_at_a_start() {
     let world = world().await;

@@ -1,4 +1,4 @@
-//! Receipts in JSON and COSE, and the ledger entries that they cover.
+//! Tests for JSON and COSE receipts, and for the ledger entries that they cover.
 
 use application::statements::PUBLISHERS;
 use attestation::simulated::{Publisher, Release};
@@ -43,7 +43,7 @@ async fn a_receipt_is_also_served_as_cose_and_its_entry_to_members() {
             (TxId::new(2, 1), cose_components(&receipt).ok())
         );
 
-        // Also while the service is not open yet: members can verify its genesis.
+        // Ledger entries are served even before the service opens, so that members can verify its genesis transaction.
         let (kind, entry) = bytes(&world, "/app/receipt/entry?transaction_id=2.1", true).await;
         assert_eq!(kind.as_deref(), Some("application/octet-stream"));
         let read = cose_components(&receipt).unwrap();
@@ -102,7 +102,8 @@ async fn missing_receipts_are_refused_with_a_specific_error() {
     );
 }
 
-/// Everybody can send the statements of an admitted publisher, and each one stays in the ledger.
+/// Registration is limited because anyone can submit an admitted publisher's statements, and each statement stays in
+/// the ledger.
 #[tokio::test]
 async fn an_admitted_publisher_registers_a_limited_number_of_statements() {
     let world = world().await;

@@ -1,4 +1,4 @@
-//! A service with the resume mode `witnessed`, before and after its members have confirmed a restart.
+//! Tests for the `witnessed` resume mode, before and after the members confirm a restart.
 
 use super::*;
 use crate::{
@@ -12,8 +12,8 @@ use crate::{
 const SECRET: &str = "/app/contracts/c/secrets/m_s";
 const CONSENT: &str = "/app/contracts/c/runtimeoptions/execution/status";
 
-/// Creates an open service with an active member and an accepted contract, and stops it. Returns its last transaction before the
-/// last signature.
+/// Creates an open service with an active member and an accepted contract, then stops it. Also returns the ID of the
+/// transaction just before the final signature.
 async fn stopped_service() -> (Fixture, TxId) {
     let mut fixture = Fixture::new();
     fixture.config["command"]["start"]["resume"] = json!("witnessed");
@@ -25,7 +25,7 @@ async fn stopped_service() -> (Fixture, TxId) {
     (fixture, TxId::new(last.view, last.seqno - 1))
 }
 
-/// Starts the service again. The lock of its directory must be kept.
+/// Restarts the stopped service. The caller must hold on to the returned directory lock.
 async fn restarted(fixture: &Fixture) -> (World, disk::Lock) {
     let Started {
         replica,
@@ -59,7 +59,7 @@ async fn restarted(fixture: &Fixture) -> (World, disk::Lock) {
 }
 
 impl World {
-    /// Asks as a clean room, with evidence and without credentials.
+    /// Sends a request as a clean room would, with evidence and no credentials.
     async fn ask_as_clean_room(&self, path: &str) -> Reply {
         self.send("POST", path, HeaderMap::new(), request().body, false).await
     }
@@ -93,7 +93,8 @@ async fn d31_clean_rooms_wait_until_the_members_have_confirmed_a_restart() {
     let (world, _lock) = restarted(&fixture).await;
     let member = world.member.id();
 
-    // Clean rooms get nothing and are told nothing, and the application changes nothing.
+    // Until the restart is confirmed, clean rooms receive no secrets or information, and application writes are
+    // rejected.
     for path in [
         SECRET,
         CONSENT,
@@ -106,9 +107,9 @@ async fn d31_clean_rooms_wait_until_the_members_have_confirmed_a_restart() {
     }
     let put = world.ask_as_member("PUT", "/app/contracts/d", r#"{"data":1}"#).await;
     assert_eq!((put.status, put.code()), (503, "ServiceResuming"));
-    // Only authenticated callers learn that.
+    // Only authenticated callers learn that the service is waiting for confirmation.
     assert_eq!(world.ask("PUT", "/app/contracts/d").await.status, 401);
-    // Reads, governance and the node are available.
+    // Reads, governance and the `/node` endpoints remain available.
     assert_eq!(world.ask_as_member("POST", CONSENT, "").await.status, 200);
     assert_eq!(
         world.ask_as_member("GET", "/app/contracts/c/terms", "").await.status,
@@ -128,7 +129,7 @@ async fn d31_clean_rooms_wait_until_the_members_have_confirmed_a_restart() {
         json!([member])
     );
 
-    // One response has the statement, and the receipt of what the member has seen.
+    // A single response contains both the resume statement and a receipt for the last transaction that the member saw.
     let shown = world
         .ask("GET", &format!("/node/service/resume?seen={last}"))
         .await

@@ -1,4 +1,4 @@
-//! Snapshots that operators ask for.
+//! Tests for snapshots requested by operators.
 
 use ledger::verify::{Options, verify_directory};
 
@@ -27,7 +27,7 @@ async fn operators_request_snapshots_on_interfaces_that_allow_it() {
         }
     };
     tokio::time::timeout(Duration::from_secs(30), written).await.unwrap();
-    // The request has changed no table, which leaves the ledger valid.
+    // The snapshot request modified no table, and the ledger must still verify.
     let options = Options {
         service: Some(&world.service),
         ..Options::default()

@@ -9,7 +9,7 @@ use http::{HeaderMap, Method, header};
 
 use super::transfer::{Source, Transfer};
 
-/// The headers of a request that select a part of a file, or ask for its digest.
+/// The request headers that select a byte range of a file or ask for its digest.
 pub(super) struct Conditions {
     is_head: bool,
     range: Option<String>,
@@ -32,11 +32,11 @@ impl Conditions {
         }
     }
 
-    /// Selects the part of the file, and reads the file if a digest is asked for. Digests are SHA-256, which servers
-    /// may choose whatever the request prefers.
+    /// Selects the requested byte range, and reads the file to compute a digest if one is needed. The digest is always
+    /// SHA-256, because a server may ignore the client's preferred algorithm.
     ///
     /// # Errors
-    /// 400 `InvalidHeaderValue`, or 500 if the file cannot be read.
+    /// Returns 400 `InvalidHeaderValue` for an invalid header, or 500 if the file cannot be read.
     pub(super) fn apply(&self, source: Source) -> Result<Transfer> {
         let range = self
             .range
@@ -82,12 +82,13 @@ impl Conditions {
     }
 }
 
-/// Formats a digest as in RFC 9530.
+/// Formats a SHA-256 digest as an RFC 9530 structured field.
 fn structured(digest: &Digest) -> String {
     format!("sha-256=:{}:", BASE64_STANDARD.encode(digest))
 }
 
-/// Returns whether a list of entity tags has one for this content. CCF has had two forms of them.
+/// Returns whether a list of entity tags contains a tag that matches `digest`. Both tag formats that CCF has used are
+/// accepted.
 fn matches(list: &str, digest: &Digest) -> bool {
     let ours = [
         structured(digest),
@@ -100,7 +101,7 @@ fn matches(list: &str, digest: &Digest) -> bool {
     tags.into_iter().any(|tag| ours.iter().any(|ours| ours == tag))
 }
 
-/// Parses a range, which is never empty.
+/// Parses a `Range` header for a file of `length` bytes. The returned range is never empty.
 fn parse_range(text: &str, length: u64) -> Result<Range<u64>> {
     let wrong = |why: String| ApiError::bad_request("InvalidHeaderValue", why);
     let (unit, ranges) = text.split_once('=').unwrap_or((text, ""));

@@ -1,4 +1,4 @@
-//! Sends files in pieces, so that memory does not depend on their size.
+//! Streams files in chunks, so that memory use does not depend on file size.
 
 use std::{fs::File, ops::Range, os::unix::fs::FileExt as _, sync::Arc, time::Duration};
 
@@ -10,15 +10,14 @@ use tokio::sync::mpsc;
 
 use crate::server::http::{HttpResponse, respond, respond_in_pieces};
 
-/// Bytes that are read and sent at a time.
+/// Number of bytes read and sent at a time.
 const PIECE: u64 = 256 << 10;
-/// Timeout for sending a piece to a client that does not read.
+/// Maximum time to wait for a client to accept the next chunk of a download.
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Downloads in progress. Each holds a few pieces in memory.
+/// Limit on concurrent downloads, each of which holds a few chunks in memory.
 pub(crate) const DOWNLOADS: Limit = Limit::slots("ledger file downloads", 32).per_caller(4).retry_after(10);
 
-/// Admits downloads.
 pub(crate) struct Downloads(Limiter);
 
 impl Default for Downloads {
@@ -28,7 +27,8 @@ impl Default for Downloads {
 }
 
 impl Downloads {
-    /// Admits a download of a member, or of a caller without an id.
+    /// Acquires a download permit. `caller` is a member ID, or empty for an anonymous caller, to whom only the overall
+    /// limit applies.
     pub(super) fn admit(&self, caller: &str) -> Result<Permit, Exceeded> {
         if caller.is_empty() {
             self.0.admit()
@@ -38,17 +38,17 @@ impl Downloads {
     }
 }
 
-/// An open file.
+/// An open file to be served.
 pub(super) struct Source {
     file: File,
     /// Number of bytes to serve.
     pub(super) length: u64,
-    /// The header that names the file.
+    /// Name and value of the response header that carries the file name.
     pub(super) name: (&'static str, String),
 }
 
 impl Source {
-    /// Serves the first bytes of a file.
+    /// Creates a source that serves the first `length` bytes of `file`.
     pub(super) fn new(file: File, length: u64, header: &'static str, name: &str) -> Self {
         Self {
             file,
@@ -57,10 +57,10 @@ impl Source {
         }
     }
 
-    /// Serves a whole file.
+    /// Creates a source that serves all of `file`.
     ///
     /// # Errors
-    /// 500 if its size cannot be read, or is 0.
+    /// Returns 500 if the file is empty or its size cannot be read.
     pub(super) fn whole(file: File, header: &'static str, name: &impl ToString) -> Result<Self> {
         let length = file.metadata().map(|metadata| metadata.len());
         let name = name.to_string();
@@ -73,10 +73,10 @@ impl Source {
         }
     }
 
-    /// Computes the SHA-256 digest of a part.
+    /// Computes the SHA-256 digest of a byte range of the file.
     ///
     /// # Errors
-    /// 500 if the file cannot be read.
+    /// Returns 500 if the file cannot be read.
     pub(super) fn digest(&self, part: Range<u64>) -> Result<Digest> {
         let mut hasher = Hasher::default();
         for piece in pieces(part) {
@@ -94,7 +94,7 @@ impl Source {
     }
 }
 
-/// Splits a range into pieces.
+/// Splits a byte range into consecutive ranges of at most `PIECE` bytes.
 fn pieces(range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
     let end = range.end;
     std::iter::successors(Some(range.start), |at| Some(at + PIECE))
@@ -108,18 +108,18 @@ fn read(file: &File, range: Range<u64>) -> std::io::Result<Bytes> {
     Ok(piece.into())
 }
 
-/// A response with a part of a file.
+/// A prepared response that carries a byte range of a file.
 pub(super) struct Transfer {
-    /// Status and headers.
+    /// The response status and headers.
     pub(super) output: Output,
     pub(super) source: Source,
     pub(super) part: Range<u64>,
-    /// Whether the content is sent, and not only described.
+    /// Whether to send the file content in addition to the headers.
     pub(super) has_body: bool,
 }
 
 impl Transfer {
-    /// Builds the response. It holds the permit until it is sent.
+    /// Builds the HTTP response. The download permit is held until the body has been sent.
     pub(super) fn respond(self, permit: Option<Permit>) -> HttpResponse {
         let length = self.part.end - self.part.start;
         if self.output.status == 304 {
@@ -139,7 +139,8 @@ impl Transfer {
     }
 }
 
-/// Sends a part. If that fails, the body ends before its announced length, which clients notice.
+/// Sends a byte range of the file in chunks. On failure the body ends short of its declared length, which lets the
+/// client detect the error.
 async fn send(source: Source, part: Range<u64>, sender: mpsc::Sender<Bytes>) {
     let source = Arc::new(source);
     for piece in pieces(part) {

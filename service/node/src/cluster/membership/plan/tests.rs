@@ -12,7 +12,7 @@ fn trusted(ids: &str) -> Nodes {
         .collect()
 }
 
-/// `voters` and `learners` are separated by spaces; all of them are current.
+/// Builds a Raft group from space-separated voter and learner IDs. All members are up to date.
 fn group(voters: &str, learners: &str) -> Members {
     let all = |ids: &str, is_voter| -> Vec<_> {
         ids.split_whitespace()
@@ -224,7 +224,7 @@ fn without_a_majority_nothing_is_changed() {
     );
 }
 
-/// A ledger and a group, with a leader that carries out its plans.
+/// A simulated ledger and Raft group whose leader applies each planned change.
 struct World {
     random: u64,
     leader: String,
@@ -252,7 +252,8 @@ impl World {
             .count()
     }
 
-    /// Members trust or retire a node, or one fails or returns; as many fail as the group survives.
+    /// Applies a random event: a node is trusted, is retired, fails or comes back. No more nodes fail than the group
+    /// can tolerate.
     fn disturb(&mut self, next: usize) {
         let count = self.members.len();
         let picked = self.below(count);
@@ -274,7 +275,7 @@ impl World {
         }
     }
 
-    /// Carries out one change; returns whether there was one.
+    /// Applies the next planned change. Returns whether there was one.
     fn step(&mut self) -> bool {
         let Some(change) = plan(&self.leader, &self.nodes, &self.members).change else {
             return false;
@@ -352,7 +353,7 @@ fn every_history_of_nodes_ends_with_a_group_that_follows_the_ledger() {
 
 #[test]
 fn an_unfinished_change_ends_with_the_nodes_of_the_ledger() {
-    // {a, b, c} was to become {b, c, d}.
+    // The interrupted change was from voters {a, b, c} to {b, c, d}.
     let joint = group("a b c d", "");
     assert_eq!(voters("b", &trusted("b c d"), &joint), Some(ids("b c d")));
     assert_eq!(

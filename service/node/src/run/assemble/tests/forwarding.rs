@@ -1,4 +1,4 @@
-//! Two nodes of a service, of which the second one is asked.
+//! Tests of request forwarding in a two-node service, with requests sent to the backup.
 
 use crypto::{SigningKey, issue};
 use disk::RealDisk;
@@ -40,7 +40,7 @@ async fn links(stop: &watch::Sender<bool>) -> (Links, Address) {
     )
 }
 
-/// Connects a node with the scripts, and has it forward requests.
+/// Connects a started node to the mock script engine and enables request forwarding.
 fn run(started: Started, links: &Links, config: &Config) -> Running {
     let running = Running::connect(started, config);
     running
@@ -50,7 +50,7 @@ fn run(started: Started, links: &Links, config: &Config) -> Running {
     running
 }
 
-/// Starts a node with the keys of a service, as a join does.
+/// Starts a second node with the primary's service keys, as joining would.
 #[expect(clippy::too_many_lines, reason = "a node has many parts")]
 async fn join(fixture: &Fixture, links: &Links, address: Address, primary: &Ready) -> Started {
     let mut config = Config::clone(&fixture.parsed());
@@ -204,11 +204,11 @@ async fn a_backup_forwards_writes_and_returns_them_once_it_has_them() {
     let nodes = Nodes::start().await;
     let backup = &nodes.backup;
     let member = &nodes.fixtures[0];
-    // Signed requests, scripts and recovery shares.
+    // Forward signed requests that involve scripts and recovery shares.
     backup.activate(member).await;
     backup.open(member, None).await;
     assert_eq!(backup.get("/node/ready/app").await.0, 204);
-    // The client certificate is proven to the backup only.
+    // The client presents its certificate only to the backup, which vouches for it to the primary.
     let put = "/app/contracts/c";
     let draft = || json!({ "data": "d" }).to_string().into_bytes();
     assert_eq!(backup.exchange("PUT", put, draft()).await.0, 401);
@@ -247,10 +247,10 @@ async fn a_read_includes_the_transaction_that_its_client_has_seen() {
     let (status, commit) = seen(written).await;
     assert_eq!(status, 200);
     assert!(commit["transaction_id"].as_str().unwrap().parse::<TxId>().unwrap() >= written);
-    // No node has it: the client finds out that the service was put back.
+    // If no node has the transaction, the read is served so that the client can detect the rollback.
     let unknown = TxId::new(written.view, written.seqno + 1000);
     assert_eq!(seen(unknown).await.0, 200);
-    // A backup that cannot ask the primary does not know.
+    // A backup that cannot reach the primary cannot determine whether the transaction exists.
     nodes.stop.send_replace(true);
     nodes.primary.ready.service.replica().stop().await.unwrap();
     let (status, error) = seen(unknown).await;
@@ -261,12 +261,12 @@ async fn a_read_includes_the_transaction_that_its_client_has_seen() {
         (503, &json!("PrimaryNotFound")),
         "{error}"
     );
-    // By now it has not heard the primary for seconds.
+    // By now the backup has had no contact with the primary for several seconds.
     assert_eq!(nodes.backup.get("/node/ready/gov").await.0, 503);
     assert_eq!(nodes.backup.get("/node/network").await.1["primary_id"], Value::Null);
 }
 
-/// Sends a request to an interface of the backup with other settings.
+/// Sends a `PUT` request to the backup after applying `change` to its interface settings.
 async fn put(
     nodes: &mut Nodes,
     change: impl FnOnce(&mut RpcInterface),
@@ -309,7 +309,7 @@ async fn requests_for_the_primary_are_redirected_where_the_interface_says_so() {
         );
         assert!(body.is_empty(), "{body:?}");
     }
-    // Other requests are answered here.
+    // The backup serves requests that do not need the primary itself.
     assert_eq!(nodes.backup.get("/node/commit").await.0, 200);
     assert_eq!(
         nodes.backup.get("/gov/service/info?api-version=2024-07-01").await.0,
@@ -339,7 +339,7 @@ async fn the_outcome_is_unknown_if_the_primary_takes_longer_than_configured() {
     let (parts, _) = put(&mut nodes, within(Duration::from_secs(60)), "/app/contracts/c").await;
     assert_eq!(parts.status, 200);
     let (mut parts, mut body) = put(&mut nodes, within(Duration::from_millis(1)), "/app/contracts/d").await;
-    // The primary can be as fast as that, though not each time.
+    // The primary occasionally responds within 1 ms, so repeat until a request times out.
     for other in 0..50 {
         if parts.status != 200 {
             break;

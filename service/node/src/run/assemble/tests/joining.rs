@@ -1,4 +1,4 @@
-//! Nodes that join a service over TLS on this machine, and go on without the first one.
+//! Tests of nodes that join a service over local TLS connections and continue without the first node.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -18,7 +18,7 @@ use crate::{
     startup::attestation,
 };
 
-/// A node with the interface that joining nodes ask.
+/// The service's first node, with the interface that joining nodes contact.
 struct First {
     running: Running,
     fixture: Fixture,
@@ -43,7 +43,7 @@ impl First {
         Self::start_in(None).await
     }
 
-    /// Starts a service on `virtual`, or in a guest of SEV-SNP.
+    /// Starts a service in the given SEV-SNP guest, or on the virtual platform if there is none.
     async fn start_in(guest: Option<attestation::Guest>) -> Self {
         let mut fixture = Fixture::new();
         let (stop, stopping) = watch::channel(false);
@@ -97,19 +97,19 @@ impl First {
         Joining::start(fixture).await
     }
 
-    /// Has a node join and stop. Returns its ID and its files.
+    /// Joins a new node and then stops it. Returns the node's ID and its fixture.
     async fn joined_and_stopped(&self) -> (String, Fixture) {
         let joining = self.join().await;
         let id = self.pending().await;
         self.trust(&id).await;
         self.replica().add_learner(&id).await.unwrap();
-        // The directories are locked while the node runs.
+        // Stop the node, because its directories are locked while it runs.
         let Joined { node, fixture, .. } = joining.joined().await;
         node.replica.stop().await.unwrap();
         (id, fixture)
     }
 
-    /// Waits for a node that asks to join.
+    /// Waits until a node has asked to join, and returns its ID.
     async fn pending(&self) -> String {
         let mut changes = self.replica().watch_committed();
         loop {
@@ -123,8 +123,8 @@ impl First {
         }
     }
 
-    /// Waits until a node has joined that needs no vote: the evidence of a protected one is enough while a service has never been
-    /// open. Trusts others, as a vote does.
+    /// Waits until a joining node is admitted, and returns its ID. A TEE node needs no vote, because its evidence is
+    /// sufficient while the service has never been opened. Any other node is marked as trusted, as a vote would do.
     async fn admitted(&self) -> String {
         if self.fixture.guest.is_none() {
             let id = self.pending().await;
@@ -142,7 +142,7 @@ impl First {
         }
     }
 
-    /// Trusts a node, as a vote does.
+    /// Marks a node as trusted, as a vote would.
     async fn trust(&self, id: &str) {
         let service = &self.running.ready.service;
         let mut tx = Tx::new(self.replica().state());
@@ -168,19 +168,18 @@ impl First {
     }
 }
 
-/// A node that asks to join.
+/// A test node that is waiting to join.
 struct Joining {
     started: JoinHandle<(Fixture, Result<Started, NodeError>)>,
     directory: PathBuf,
-    /// Ends the connections to other nodes when it is dropped.
+    /// Dropping this sender closes the connections to other nodes.
     stop: watch::Sender<bool>,
 }
 
-/// A node that has joined.
 struct Joined {
     node: Started,
     fixture: Fixture,
-    /// Ends the connections to other nodes when it is dropped.
+    /// Dropping this sender closes the connections to other nodes.
     stop: watch::Sender<bool>,
 }
 
@@ -224,7 +223,7 @@ impl Joining {
     }
 }
 
-/// Adds a node as a voter, as the membership of the ledger demands.
+/// Adds node `id` to the given voters, as the membership task would.
 async fn promote(replica: &Replica, id: &str, voters: &[&str]) {
     replica
         .set_voters(&voters.iter().chain([&id]).map(|id| (*id).to_owned()).collect())
@@ -243,7 +242,7 @@ async fn nodes_join_and_go_on_without_the_first_one() {
         let id = first.pending().await;
         let state = first.replica().state();
         assert!(state.get(CLAIMS, id.as_bytes()).is_some());
-        // A node that waits has no keys.
+        // A node that is waiting to be trusted has not received any keys.
         tokio::time::sleep(Duration::from_millis(200)).await;
         assert!(!joining.started.is_finished() && !joining.directory.exists());
         first.trust(&id).await;
@@ -327,7 +326,8 @@ async fn a_node_that_was_removed_while_it_was_away_learns_so() {
     assert!(why.contains("the members rejected its request"), "{why}");
 }
 
-/// Two voters are needed while a removed primary hands over. Each of them ends when it hears that it was removed.
+/// Both voters are needed while a removed primary hands over, and a node exits as soon as it learns that it was
+/// removed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_node_is_told_so_once_it_has_no_vote() {
     let first = First::start().await;
@@ -354,7 +354,7 @@ async fn a_removed_node_is_told_so_once_it_has_no_vote() {
     assert_eq!(refusal().await, "NodeRetired");
 }
 
-/// The agents of Azure's containers bind no nonce.
+/// The attestation agents in Azure containers cannot bind a nonce.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_protected_node_joins_without_a_nonce_in_its_evidence() {
     let first = First::start_in(Guest::new().behind_agent()).await;
@@ -414,7 +414,7 @@ async fn a_node_that_is_refused_by_a_decision_stops() {
     let refuse = async {
         for _ in 0..100 {
             let id = first.pending().await;
-            // A node that has not learned by then that it waits asks anew.
+            // Repeat the removal, because a node that has not yet seen its pending status will ask to join again.
             tokio::time::sleep(Duration::from_millis(300)).await;
             let mut tx = Tx::new(first.replica().state());
             tx.remove(tables::NODES_INFO, id);
@@ -442,7 +442,7 @@ async fn the_last_node_of_a_protected_service_resumes_it() {
     the_last_node_resumes(Guest::new().found()).await;
 }
 
-/// All others have left, so nobody could admit it.
+/// Checks that the last node can resume the service by itself. All other nodes have left, so none could readmit it.
 async fn the_last_node_resumes(guest: Option<attestation::Guest>) {
     let first = First::start_in(guest).await;
     let joining = first.join().await;

@@ -2,19 +2,19 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-/// The origin of a URL's host.
+/// Identifies who chose a URL's host, which determines the IP addresses that it may resolve to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Chosen {
-    /// Voted by the members: the host of the issuer.
+    /// The host is the issuer's own, which the members approved by vote.
     ByMembers,
-    /// Named by the issuer in its discovery document.
+    /// The issuer specified the host in its discovery document.
     ByIssuer,
 }
 
-/// Returns the addresses of a host to which connections are allowed.
+/// Filters a host's resolved addresses down to the addresses that the node may connect to.
 ///
 /// # Errors
-/// No address is allowed.
+/// Fails if no address is allowed.
 pub(super) fn allowed_addresses(
     host: &str,
     chosen: Chosen,
@@ -40,7 +40,7 @@ fn is_allowed(host: &str, chosen: Chosen, address: IpAddr) -> bool {
     }
 }
 
-/// Returns whether an address is link-local, like the metadata services of clouds, broadcast, or in 0.0.0.0/8.
+/// Returns whether an address is link-local (as cloud metadata services are), broadcast or in 0.0.0.0/8.
 fn is_link_local(address: IpAddr) -> bool {
     match address {
         IpAddr::V4(address) => address.is_link_local() || address.is_broadcast() || address.octets()[0] == 0,
@@ -56,12 +56,12 @@ fn is_private(address: IpAddr) -> bool {
     }
 }
 
-/// The shared address space 100.64.0.0/10 (RFC 6598).
+/// Returns whether an address is in the shared address space 100.64.0.0/10 (RFC 6598).
 fn is_shared(address: Ipv4Addr) -> bool {
     matches!(address.octets(), [100, 64..=127, ..])
 }
 
-/// Returns whether a host name explicitly denotes this machine.
+/// Returns whether `host` is literally `localhost` or a loopback IP address.
 fn names_loopback(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
@@ -110,7 +110,8 @@ mod tests {
         ] {
             assert!(!may("idp.example.com", Chosen::ByMembers, address), "{address}");
         }
-        // DNS must not redirect a voted name to this machine; members who want that name it explicitly.
+        // DNS must not be able to point an approved host name at this machine. Members who want loopback must specify
+        // it explicitly.
         assert!(!may("idp.example.com", Chosen::ByMembers, "127.0.0.1"));
         assert!(may("localhost", Chosen::ByMembers, "127.0.0.1") && may("::1", Chosen::ByMembers, "::1"));
     }

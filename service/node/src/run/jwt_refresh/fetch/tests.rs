@@ -1,4 +1,4 @@
-//! Fetches from a real TLS server on this machine.
+//! Tests that fetch from a real TLS server on this machine.
 
 use crypto::{Certificate, Curve, SigningKey, issue};
 use tokio::{
@@ -10,7 +10,7 @@ use tokio_rustls::TlsAcceptor;
 use super::*;
 use crate::server::tls;
 
-/// A certificate authority, and a server for `localhost` with a certificate of it.
+/// A test certificate authority, and a `localhost` server with a certificate that it issued.
 struct Server {
     authority: Certificate,
     listener: TcpListener,
@@ -43,9 +43,11 @@ impl Server {
         format!("https://{host}:{}/doc?a=b", self.listener.local_addr().unwrap().port())
     }
 
-    /// Responds to one request with this head and body; returns the request. As the API server of Kubernetes, it has no keys for a client
-    /// that does not accept their own media type (`pkg/routes/openidmetadata.go` in kubernetes/kubernetes), and it compresses what it
-    /// sends to one that names no encoding, as servers may (RFC 9110 section 12.5.3).
+    /// Responds to one request with the given head and body, and returns the request.
+    ///
+    /// Like the Kubernetes API server, this server rejects a client that does not accept the key set media type
+    /// (`pkg/routes/openidmetadata.go` in kubernetes/kubernetes). It also compresses the response if the client
+    /// specifies no encoding, as RFC 9110 section 12.5.3 allows.
     async fn answer(&self, head: &str, body: &[u8]) -> String {
         let (stream, _) = self.listener.accept().await.unwrap();
         let Ok(mut stream) = self.acceptor.accept(stream).await else {
@@ -60,7 +62,7 @@ impl Server {
             (true, false) => ("200 OK\r\ncontent-encoding: gzip", &b"\x1f\x8b"[..]),
             (false, _) => ("406 Not Acceptable", &b""[..]),
         };
-        // A client may close the connection early.
+        // Ignore write errors, because the client may close the connection early.
         let _ = stream.write_all(format!("HTTP/1.1 {head}\r\n\r\n").as_bytes()).await;
         let _ = stream.write_all(body).await;
         let _ = stream.shutdown().await;
@@ -97,7 +99,8 @@ async fn json_is_fetched_from_servers_that_the_bundle_trusts() {
     );
 }
 
-/// The bundle trusts a certificate made by `openssl req -x509`, but TLS rejects it as a server certificate.
+/// A certificate created by `openssl req -x509` can be trusted through the bundle, but TLS rejects it as a server
+/// certificate.
 #[tokio::test]
 async fn a_ca_certificate_as_server_certificate_is_explained() {
     let key = SigningKey::generate(Curve::P256).unwrap();
@@ -214,7 +217,7 @@ async fn fetches_time_out() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    // The first connection is still in the queue of the listener.
+    // Discard the first connection, which is still in the listener's accept queue.
     drop(server.listener.accept().await);
     tokio::select! {
         fetched = fetcher.get(&url, Chosen::ByMembers) => assert!(fetched.is_err()),

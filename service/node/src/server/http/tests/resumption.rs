@@ -1,10 +1,10 @@
-//! Resumption of TLS sessions: with the same certificate, and on the same interface only.
+//! Tests that a TLS session resumes with the same client certificate, and only on the same interface.
 
 use rustls::{HandshakeKind, version};
 
 use super::*;
 
-/// Sends a request on a new connection. Returns the response and the kind of handshake.
+/// Sends a request on a new connection. Returns the caller ID that the server echoed, and the kind of handshake.
 async fn ask(server: &Server, config: &ClientConfig) -> (String, HandshakeKind) {
     let mut stream = server.connect_with(config.clone()).await.unwrap();
     let text = one(&mut stream, "GET / HTTP/1.1\r\n\r\n").await;
@@ -22,7 +22,7 @@ async fn a_resumed_session_has_the_same_certificate() {
     for _ in 0..3 {
         assert_eq!(ask(&server, &config).await, (id.clone(), HandshakeKind::Resumed));
     }
-    // A session without a certificate is resumed without one, and independently of the others.
+    // A session without a client certificate resumes without one, independently of other sessions.
     let config = server.client_config(None, b"http/1.1");
     assert_eq!(ask(&server, &config).await, ("nobody".to_owned(), HandshakeKind::Full));
     assert_eq!(
@@ -37,14 +37,15 @@ async fn a_ticket_is_valid_once_and_where_it_was_issued() {
     let client = client();
     let config = first.client_config(Some(&client), b"http/1.1");
     ask(&first, &config).await;
-    // Another process or interface does not know the ticket, but trusts the same client.
+    // A different process or interface does not recognise the ticket, but still accepts the same client.
     let other = server().await;
     other.identity.replace(&first.node.0, &first.node.1).unwrap();
     assert_eq!(
         ask(&other, &config).await,
         (client.certificate.id(), HandshakeKind::Full)
     );
-    // The ticket of the first server is used up, since clients use each once; the other one is unknown here.
+    // The client has used up the first server's ticket, and the first server does not recognise the second server's
+    // ticket.
     assert_eq!(ask(&first, &config).await.1, HandshakeKind::Full);
 }
 

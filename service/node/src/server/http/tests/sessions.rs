@@ -1,4 +1,4 @@
-//! Limits on sessions, and how sessions end.
+//! Tests of session limits and of how sessions are closed.
 
 use super::*;
 
@@ -106,7 +106,8 @@ async fn a_stop_lets_requests_finish() {
     assert!(TcpStream::connect(server.address).await.is_err());
 }
 
-/// A client that sends requests continuously and reads only short responses must not occupy the memory of long ones.
+/// A client that keeps sending requests but reads only the short responses must not be able to hold on to the memory of
+/// long responses.
 #[tokio::test]
 async fn sessions_that_do_not_read_are_closed() {
     let server = serve_with(settings(), Duration::from_millis(300)).await;
@@ -145,7 +146,8 @@ async fn sessions_that_do_not_read_are_closed() {
     drop(unread);
 }
 
-/// Requests without their bodies, a hundred in each session, up to the limit of the interface.
+/// The per-interface request limit matters because each session can open a hundred requests without sending their
+/// bodies.
 #[tokio::test]
 async fn concurrent_requests_are_bounded() {
     let server = server().await;
@@ -168,11 +170,12 @@ async fn concurrent_requests_are_bounded() {
             .await
             .ends_with("GET / 0 nobody")
     );
-    // The refused request, and the last one of this session.
+    // The counter includes the rejected request and the failed `admit_request` call that ended the loop above.
     assert_eq!(server.interface.counts().busy, 2);
 }
 
-/// The first frames tell an HTTP/2 client its limits: SETTINGS, then WINDOW_UPDATE (RFC 9113 sections 6.5 and 6.9).
+/// An HTTP/2 client learns its limits from the server's first frames: SETTINGS, then WINDOW_UPDATE (RFC 9113 sections
+/// 6.5 and 6.9).
 #[tokio::test]
 async fn http2_streams_and_windows_are_bounded() {
     let server = server().await;
@@ -212,7 +215,7 @@ async fn a_missing_body_does_not_delay_a_stop() {
     let mut stream = server.connect(None, b"http/1.1").await.unwrap();
     let head = "PUT /late HTTP/1.1\r\nexpect: 100-continue\r\ncontent-length: 3\r\n\r\n";
     stream.write_all(head.as_bytes()).await.unwrap();
-    // The node sends this when it begins to read the body.
+    // Read the `100 Continue` response, which the node sends when it starts reading the body.
     stream.read_exact(&mut [0; 25]).await.unwrap();
     tokio::time::pause();
     tokio::time::advance(Duration::from_secs(61)).await;
