@@ -17,14 +17,14 @@ use crate::{
     tls::Credentials,
 };
 
-/// Maximum size of an answer, in bytes.
+/// Maximum size of a response, in bytes.
 const MAX_ANSWER: usize = 256 << 20;
-/// Maximum length of a refusal that is repeated in errors, in bytes.
+/// Maximum length of a peer's rejection message that is quoted in an error, in bytes.
 const MAX_REASON: usize = 1024;
-/// Connections that a call tries, if they turn out to be closed before it is sent.
+/// Maximum number of connections that a call tries when they turn out to be closed before the request is sent.
 const ATTEMPTS: usize = 3;
 
-/// The connections of this node to the others of its service. Clones share them.
+/// This node's connections to the other nodes of the service. Clones share the same connections.
 #[derive(Clone)]
 pub struct Peers {
     pub(crate) dialer: Arc<Dialer>,
@@ -32,14 +32,14 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// Creates the connections of the node with this key and certificate; none is opened before the first call. They live
-    /// on the runtime in which this is called.
+    /// Creates the connection pool for the node with the given key and certificate. Connections are opened on first use
+    /// and run on the current Tokio runtime.
     ///
     /// # Errors
-    /// [`SetupError`] if the certificate is not for the key.
+    /// Returns [`SetupError`] if the certificate does not match the key.
     ///
     /// # Panics
-    /// Outside a runtime of tokio.
+    /// Panics if called outside a Tokio runtime.
     pub fn new(key: &SigningKey, certificate: &Certificate, directory: Arc<dyn Directory>) -> Result<Self, SetupError> {
         let dialer = Dialer {
             credentials: Credentials::new(key, certificate)?,
@@ -52,11 +52,11 @@ impl Peers {
         })
     }
 
-    /// Calls a node and returns its answer, within a time that includes opening the connection. After a failed connection
-    /// further calls fail immediately for some tenths of a second.
+    /// Calls a node and returns its response. The timeout `limit` includes the time to connect. After a connection
+    /// attempt fails, further calls to that node fail immediately for a few hundred milliseconds.
     ///
     /// # Errors
-    /// [`PeerError`]; see [`PeerError::is_undelivered`].
+    /// Returns [`PeerError`]. Use [`PeerError::is_undelivered`] to find out whether the call may have reached the node.
     pub async fn call(
         &self,
         node_id: &str,
@@ -99,7 +99,7 @@ impl Peers {
         if let Some(link) = links.get(node) {
             return link.clone();
         }
-        // Nodes that were replaced in the meantime.
+        // Drop the links to nodes that have since been replaced.
         links.retain(|node, _| !self.dialer.directory.addresses(node).is_empty());
         links
             .entry(node.to_owned())
@@ -107,7 +107,7 @@ impl Peers {
             .clone()
     }
 
-    /// Returns how many connections to a node were opened so far.
+    /// Returns the number of connections opened to a node so far.
     #[cfg(test)]
     pub(crate) fn connections_opened(&self, node: &str) -> u64 {
         self.link(node).opened()
@@ -118,7 +118,7 @@ impl Peers {
     }
 }
 
-/// Sends a call and receives its answer; `None` if the connection was closed before it was sent.
+/// Sends a request and waits for the response. Returns `None` if the connection was closed before the request was sent.
 async fn exchange(
     connection: &Connection,
     node: &str,
@@ -156,7 +156,7 @@ async fn exchange(
     })
 }
 
-/// Receives a body whose length is announced.
+/// Reads a body with a declared length of at most `limit` bytes.
 pub(crate) async fn receive(mut body: Incoming, limit: usize) -> Result<Bytes, String> {
     let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
     if announced > limit {

@@ -1,11 +1,11 @@
-//! Connections between the nodes of a service.
+//! Node-to-node transport for a service.
 //!
-//! A node calls another one with a kind and a body, and gets a body back. The nodes authenticate each other with mutual
-//! TLS 1.3: each side pins the other one to the node key that its [`Directory`] names. Before the first call both sides
-//! state their service and the versions of the protocol that they speak ([`ServiceId`]). Calls are requests of HTTP/2 on
-//! one connection for each peer, which is opened when it is needed and opened again after a loss.
+//! A call consists of a kind and a request body, and returns a response body. Nodes authenticate each other with mutual
+//! TLS 1.3, and each side pins its peer to a node key from its [`Directory`]. Before the first call, both sides
+//! exchange their service identity ([`ServiceId`]) and the protocol versions they support. Calls are HTTP/2 requests
+//! over a single connection per peer, which is opened on demand and reopened if it is lost.
 //!
-//! This crate knows neither the ledger nor the content of calls.
+//! This crate does not depend on the ledger and does not interpret call bodies.
 //!
 //! ```no_run
 //! # use std::{sync::Arc, time::Duration};
@@ -35,100 +35,102 @@ pub use calls::Peers;
 pub use link::ServiceId;
 pub use server::{CONNECTIONS, HANDSHAKES};
 
-/// The nodes that this one trusts. Asked for each connection and each call, so a change takes effect at once.
+/// The set of nodes that this node trusts. The directory is consulted for every connection and every call, so changes
+/// take effect immediately.
 pub trait Directory: Send + Sync + 'static {
-    /// Returns the service of this node; `None` until it is known. Without it, no connection is made or accepted.
+    /// Returns the identity of this node's service, or `None` if it is not known yet. Until it is known, no connections
+    /// are opened or accepted.
     fn service(&self) -> Option<ServiceId>;
-    /// Returns the addresses (`host:port`) at which a node may answer, the likeliest first; none if it may not be called. They are
-    /// tried in turn, and the one counts at which the node proves its key.
+    /// Returns a node's candidate addresses (`host:port`), most likely first, or an empty list if the node must not be
+    /// called. The addresses are tried in turn until the peer at one of them authenticates with the node's key.
     fn addresses(&self, node_id: &str) -> Vec<String>;
-    /// Returns whether a node may call this one. `certificate` (DER) is for its key, which was proven; its dates, names and
-    /// issuer are not checked.
+    /// Returns whether the given node is allowed to call this node. The caller has proved possession of the key in
+    /// `certificate` (DER), but the certificate's validity period, names and issuer have not been checked.
     fn admits(&self, node_id: &str, certificate: &[u8]) -> bool;
 }
 
-/// Carries out the calls of other nodes.
+/// Handles calls from other nodes.
 pub trait Service: Send + Sync + 'static {
-    /// Returns the limits of a kind of call; `None` if there is no such kind.
+    /// Returns the limits for a kind of call, or `None` if the kind is unknown.
     fn limits(&self, kind: &str) -> Option<CallLimits>;
-    /// Carries out a call and returns its answer. The future is dropped when the caller gives up.
+    /// Handles a call and returns the response body. The future is dropped if the caller abandons the call.
     ///
     /// # Errors
-    /// [`Refusal`] if nothing was done.
+    /// Returns a [`Refusal`] if the call was rejected without having any effect.
     fn answer(&self, call: Call) -> Answering<'_>;
 }
 
-/// The future of [`Service::answer`].
+/// The future returned by [`Service::answer`].
 pub type Answering<'a> = Pin<Box<dyn Future<Output = Result<Bytes, Refusal>> + Send + 'a>>;
 
-/// A call of another node.
+/// An incoming call from another node.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Call {
-    /// The id of the calling node, whose key was proven.
+    /// Authenticated ID of the calling node.
     pub from: String,
-    /// The kind of call.
     pub kind: String,
-    /// The content.
+    /// The request body.
     pub body: Bytes,
 }
 
-/// Limits of a kind of call.
+/// Resource limits for one kind of call.
 #[derive(Debug, Clone)]
 pub struct CallLimits {
-    /// Maximum size of a body, in bytes.
+    /// Maximum size of a request body, in bytes.
     pub body: usize,
-    /// Memory for the bodies of calls in progress.
+    /// Limits the total memory used by the bodies of in-flight calls.
     pub memory: Limiter,
 }
 
-/// An error of a call.
+/// An error from calling another node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PeerError {
-    /// The directory does not name the node.
+    /// The node is not in the [`Directory`].
     #[error("node {node} is not trusted by this service")]
     Unknown {
-        /// The node id.
+        /// ID of the target node.
         node: String,
     },
-    /// There is no connection to the node, so the call was not sent.
+    /// No connection to the node could be established, so the call was not sent.
     #[error("node {node} is unreachable at {address}: {why}")]
     Unreachable {
-        /// The node id.
+        /// ID of the target node.
         node: String,
-        /// The address in the directory.
+        /// The node's address according to the directory.
         address: String,
-        /// The reason.
+        /// Description of the connection failure.
         why: String,
     },
-    /// The node refused the call without carrying it out.
+    /// The node rejected the call without executing it.
     #[error("node {node} rejected the call: {why}")]
     Refused {
-        /// The node id.
+        /// ID of the target node.
         node: String,
-        /// The reason.
+        /// Reason for the rejection.
         why: String,
     },
-    /// The call was sent, and no answer arrived: the node may have carried it out.
+    /// The call was sent but no response arrived, so the node may have executed it.
     #[error("node {node} did not respond: {why}")]
     Unanswered {
-        /// The node id.
+        /// ID of the target node.
         node: String,
-        /// The reason.
+        /// Description of the failure, such as a timeout.
         why: String,
     },
 }
 
 impl PeerError {
-    /// Returns whether the node has certainly not carried out the call, so that it can be repeated, also elsewhere.
+    /// Returns `true` if the node has definitely not executed the call, so that it is safe to retry on the same or
+    /// another node.
     #[must_use]
     pub fn is_undelivered(&self) -> bool {
         !matches!(self, Self::Unanswered { .. })
     }
 }
 
-/// The refusal of a call of which nothing was carried out.
+/// The rejection of a call that had no effect.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{why}")]
 pub struct Refusal {
@@ -136,14 +138,14 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    /// Refuses a call for a reason, which the calling node logs.
+    /// Creates a rejection with the given reason, which the calling node logs.
     #[must_use]
     pub fn new(why: impl Into<Cow<'static, str>>) -> Self {
         Self { why: why.into() }
     }
 }
 
-/// The key of this node cannot be used for connections.
+/// This node's key cannot be used for node-to-node connections.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot use the node key for node-to-node connections: {why}")]
 pub struct SetupError {

@@ -1,4 +1,5 @@
-//! The connection to one node: opened when it is needed, shared by all calls, and opened again after a loss.
+//! Manages the connection to a single peer. The connection is opened on demand, shared by all calls and reopened if it
+//! is lost.
 
 use std::{
     io,
@@ -29,48 +30,49 @@ use crate::{
     tls::{Credentials, speaks_protocol},
 };
 
-/// Timeout for opening a connection, with all handshakes.
+/// Timeout for opening a connection, including all handshakes.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Pause after the first failed attempt. It doubles with each further one; calls in a pause fail immediately.
+/// Backoff after the first failed connection attempt. It doubles with each further failure, and calls made during the
+/// backoff fail immediately.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 
-/// Longest pause: a node that comes back is reached after this time.
+/// Maximum backoff between connection attempts, which bounds the delay before a restarted node is reached again.
 const LONGEST_PAUSE: Duration = Duration::from_millis(400);
 
-/// Interval of pings on a connection.
+/// Interval between HTTP/2 keep-alive pings.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time without the answer to a ping after which a connection is lost. TCP alone would try for minutes, and longer after
-/// each failure, also when the network has recovered.
+/// Time to wait for a ping acknowledgement before treating the connection as lost. TCP alone would keep retransmitting
+/// for minutes, with growing delays that persist even after the network has recovered.
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// HTTP/2: flow control windows of a stream and of a connection, and the maximum size of a frame.
+/// HTTP/2 settings: the per-stream and per-connection flow control windows, and the maximum frame size.
 pub(crate) const STREAM_WINDOW: u32 = 4 << 20;
 
 pub(crate) const CONNECTION_WINDOW: u32 = 16 << 20;
 
 pub(crate) const MAX_FRAME: u32 = 64 << 10;
 
-/// The versions of the protocol between nodes that this program speaks: kinds of calls and their content.
+/// Versions of the node-to-node protocol that this build supports. A version defines the kinds of calls and their
+/// bodies.
 pub(crate) const VERSIONS: RangeInclusive<u16> = 1..=1;
 
-/// Maximum length of a greeting, in bytes.
+/// Maximum size of a greeting (handshake message), in bytes.
 const MAX_BYTES: usize = 1024;
 
-/// An open connection.
 #[derive(Clone)]
 pub(crate) struct Connection {
     id: u64,
     pub(crate) requests: SendRequest<Full<Bytes>>,
 }
 
-/// The connection to one node, or the attempt to open it.
+/// The connection state for a single peer, including any connection attempt in progress.
 pub(crate) struct PeerLink {
     pub(crate) node: String,
     status: watch::Sender<Status>,
     opened: AtomicU64,
-    /// Attempts that have failed since the last connection.
+    /// Number of failed attempts since the last successful connection.
     failures: AtomicU32,
 }
 
@@ -81,11 +83,11 @@ enum Status {
     Failed { until: Instant, error: PeerError },
 }
 
-/// The means to open connections.
+/// The credentials, directory and runtime needed to open connections to peers.
 pub(crate) struct Dialer {
     pub(crate) credentials: Credentials,
     pub(crate) directory: Arc<dyn Directory>,
-    /// The runtime of the connections, which outlive the calls that open them.
+    /// The runtime that drives the connections, which outlive the calls that open them.
     pub(crate) runtime: Handle,
 }
 
@@ -100,7 +102,7 @@ impl PeerLink {
         })
     }
 
-    /// Returns the open connection, or opens one. All callers share an attempt and its error.
+    /// Returns the open connection, or opens a new one. Concurrent callers share a single attempt and its error.
     pub(crate) async fn connection(self: &Arc<Self>, dialer: &Arc<Dialer>) -> Result<Connection, PeerError> {
         let mut changes = self.status.subscribe();
         loop {
@@ -114,12 +116,13 @@ impl PeerLink {
                 Status::Failed { error, .. } => return Err(error.clone()),
                 Status::Closed | Status::Connecting => {}
             }
-            // The sender is part of this link.
+            // Cannot fail, because `self` owns the sender.
             let _ = changes.changed().await;
         }
     }
 
-    /// Begins an attempt, unless there is a connection, an attempt, or a pause after one.
+    /// Switches to `Connecting` and returns `true`, unless a connection is already open, an attempt is in progress or
+    /// the backoff has not expired.
     fn begin(&self) -> bool {
         self.status.send_if_modified(|status| {
             let begins = match status {
@@ -140,7 +143,7 @@ impl PeerLink {
         self.opened.load(Relaxed)
     }
 
-    /// Gives up a connection that takes no more calls.
+    /// Discards a connection that no longer accepts requests.
     pub(crate) fn discard(&self, connection: &Connection) {
         self.status.send_if_modified(|status| {
             let current = matches!(status, Status::Open(open) if open.id == connection.id);
@@ -198,9 +201,9 @@ async fn connect(dialer: &Dialer, node: &str, address: &str) -> io::Result<SendR
         .ok_or_else(|| io::Error::other("this node is not part of a service yet"))?;
     let tls = dialer.credentials.client(node).map_err(io::Error::other)?;
     let stream = net::dial::connect(address).await?;
-    // Otherwise a small message could wait for the acknowledgement of the previous one (Nagle's algorithm).
+    // Disable Nagle's algorithm, which could delay a small message until the previous one is acknowledged.
     stream.set_nodelay(true)?;
-    // Not sent, since the key is compared instead of a name.
+    // This server name is a placeholder and is never sent, because peers are identified by key.
     let name = ServerName::try_from("node").map_err(io::Error::other)?;
     let mut stream = TlsConnector::from(tls)
         .connect(name, stream)
@@ -209,7 +212,8 @@ async fn connect(dialer: &Dialer, node: &str, address: &str) -> io::Result<SendR
     if !speaks_protocol(stream.get_ref().1.alpn_protocol()) {
         return Err(io::Error::other("the peer does not support the node-to-node protocol"));
     }
-    // With TLS 1.3 a server checks the client's certificate after the client has finished: its refusal arrives here.
+    // In TLS 1.3, the server verifies the client certificate after the client has finished its handshake, so a
+    // rejection only surfaces here.
     exchange_greetings(&mut stream, service, &VERSIONS)
         .await
         .map_err(|why| refused(&why, node))?;
@@ -233,7 +237,7 @@ async fn connect(dialer: &Dialer, node: &str, address: &str) -> io::Result<SendR
     Ok(requests)
 }
 
-/// Explains the refusals of a certificate, whose texts by TLS do not fit here.
+/// Replaces generic TLS certificate errors with messages that explain what they mean between nodes.
 fn refused(why: &io::Error, node: &str) -> io::Error {
     let error = why.get_ref().and_then(|why| why.downcast_ref::<rustls::Error>());
     io::Error::other(match error {
@@ -247,17 +251,17 @@ fn refused(why: &io::Error, node: &str) -> io::Error {
     })
 }
 
-// The greeting with which both sides begin a connection, after TLS and before HTTP/2.
+// The greeting that both sides send at the start of a connection, after the TLS handshake and before HTTP/2.
 //
-// Each side sends its own at once and reads the other's: two bytes with the length, and a JSON object. Unknown members are
-// ignored, so later versions can say more.
+// Each side sends its greeting immediately and then reads the peer's. A greeting is a two-byte length followed by a
+// JSON object. Unknown fields are ignored, so that later versions can add more.
 
-/// Identifies a service over the time that its ledger is continued by the same identity.
+/// Identifies a service for as long as its ledger continues under the same service identity.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceId {
-    /// SHA-256 of the public key of the service, in hexadecimal.
+    /// Hex-encoded SHA-256 hash of the service's public key.
     pub key: String,
-    /// The transaction that created or recovered the service, unless the node does not know it yet.
+    /// ID of the transaction that created or recovered the service, or `None` if the node does not know it yet.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub created: Option<String>,
 }
@@ -265,11 +269,11 @@ pub struct ServiceId {
 #[derive(Debug, Serialize, Deserialize)]
 struct Greeting {
     service: ServiceId,
-    /// The lowest and the highest version.
+    /// Lowest and highest supported protocol versions.
     versions: (u16, u16),
 }
 
-/// Exchanges greetings, and returns the highest version that both sides speak.
+/// Exchanges greetings with the peer and returns the highest protocol version that both sides support.
 pub(crate) async fn exchange_greetings<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
     service: ServiceId,
@@ -369,7 +373,7 @@ mod tests {
                 .all(|outcome| outcome.as_ref().is_err_and(|why| why.contains("4.90"))),
             "{refused:?}"
         );
-        // A node that joins does not know the transaction yet.
+        // A joining node does not yet know which transaction created the service.
         assert_eq!(
             greet((service("aa", ""), VERSIONS), (service("aa", "4.90"), VERSIONS)).await,
             [Ok(1), Ok(1)]

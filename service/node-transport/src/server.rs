@@ -27,24 +27,25 @@ use crate::{
     tls::{node_id, speaks_protocol},
 };
 
-/// Connections whose other side is not authenticated yet. Further ones are dropped; the share of an address keeps others
-/// from taking all of them.
+/// Limit on connections that have not been authenticated yet. Excess connections are dropped. The per-address quota
+/// prevents a single client from taking every slot.
 pub const HANDSHAKES: Limit = Limit::slots("handshakes with other nodes", 256).per_caller(16);
-/// Connections of other nodes. A node opens one, and a new one where it has lost that.
+/// Limit on authenticated connections from other nodes. Each node opens one connection, and opens another only after
+/// losing it.
 pub const CONNECTIONS: Limit = Limit::slots("connections from other nodes", 256).per_caller(8);
-/// Timeout of the TLS handshake and the greeting.
+/// Timeout for the TLS handshake and greeting together.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Pause after a connection could not be accepted, for example for lack of file descriptors.
+/// Delay after `accept` fails, for example because the process has run out of file descriptors.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// Interval of pings, and time without an answer after which a connection is closed.
+/// Interval between keep-alive pings, and the time after which an unacknowledged ping closes the connection.
 const PING_INTERVAL: Duration = Duration::from_secs(5);
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
-/// Calls in progress of one connection. Their memory is bounded by their kinds.
+/// Maximum number of concurrent calls per connection. Their memory use is limited separately for each kind of call.
 const MAX_CALLS: u32 = 4096;
-/// Time for calls in progress when the node stops.
+/// Time that in-flight calls have to finish when the node shuts down.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
 
-/// The parts that all connections share.
+/// State shared by all incoming connections.
 struct Server {
     acceptor: TlsAcceptor,
     directory: Arc<dyn Directory>,
@@ -53,11 +54,11 @@ struct Server {
 }
 
 impl Peers {
-    /// Prepares to serve the calls of other nodes, once there is a listener. The future accepts connections until `stopping` holds `true` or its
-    /// sender is dropped; calls in progress may then finish within a second.
+    /// Returns a future that serves calls from other nodes once `listener` resolves. The future accepts connections
+    /// until `stopping` becomes `true` or its sender is dropped. In-flight calls then have one second to finish.
     ///
     /// # Errors
-    /// [`SetupError`]
+    /// Returns [`SetupError`] if the TLS server configuration cannot be built.
     pub fn serve<L: Future<Output = TcpListener> + Send + 'static>(
         &self,
         listener: L,
@@ -104,7 +105,7 @@ async fn accept(listener: &TcpListener, server: Arc<Server>, mut stopping: watch
             },
             () = stopped(&mut stopping) => break,
         }
-        // Removes finished tasks, so that the set does not grow.
+        // Reap finished tasks so that the set does not grow without bound.
         while tasks.try_join_next().is_some() {}
     }
     let finish = async { while tasks.join_next().await.is_some() {} };
@@ -114,16 +115,16 @@ async fn accept(listener: &TcpListener, server: Arc<Server>, mut stopping: watch
 }
 
 async fn stopped(stopping: &mut watch::Receiver<bool>) {
-    // A dropped sender counts as a stop too.
+    // A dropped sender also counts as a stop signal.
     let _ = stopping.wait_for(|stop| *stop).await;
 }
 
-/// Serves one connection until it ends.
+/// Serves a connection until it closes.
 async fn converse(stream: TcpStream, handshake: Permit, server: Arc<Server>, mut stopping: watch::Receiver<bool>) {
     let welcomed = timeout(HANDSHAKE_TIMEOUT, welcome(stream, &server)).await;
     let (stream, caller) = match welcomed {
         Ok(Ok(welcomed)) => welcomed,
-        // Anybody who reaches the port can cause this, so it is no warning.
+        // Log at debug level only, because anyone who can reach the port can trigger this error.
         Ok(Err(error)) => return tracing::debug!(%error, "rejected a connection to the node-to-node interface"),
         Err(_) => return,
     };
@@ -144,7 +145,7 @@ async fn converse(stream: TcpStream, handshake: Permit, server: Arc<Server>, mut
         .serve_connection(TokioIo::new(stream), service);
     let mut connection = pin!(connection);
     tokio::select! {
-        // The calling node notices a lost connection by itself.
+        // Ignore the outcome, because the calling node detects a lost connection itself.
         _ = connection.as_mut() => {}
         () = stopped(&mut stopping) => {
             connection.as_mut().graceful_shutdown();
@@ -153,13 +154,13 @@ async fn converse(stream: TcpStream, handshake: Permit, server: Arc<Server>, mut
     }
 }
 
-/// A node with a connection to this one.
+/// The authenticated peer of an incoming connection.
 struct CallingNode {
     node: String,
     certificate: CertificateDer<'static>,
 }
 
-/// Authenticates the other side.
+/// Authenticates the peer of an incoming connection.
 async fn welcome(stream: TcpStream, server: &Server) -> io::Result<(TlsStream<TcpStream>, Arc<CallingNode>)> {
     let service = server
         .directory

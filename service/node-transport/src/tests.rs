@@ -20,7 +20,7 @@ use crate::*;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// A directory that tests change.
+/// A [`Directory`] whose contents the tests can change.
 #[derive(Default)]
 struct Known {
     addresses: Mutex<BTreeMap<String, String>>,
@@ -57,7 +57,7 @@ impl Directory for Known {
     }
 }
 
-/// Answers `echo`, and never answers `wait`.
+/// A service that responds to `echo` calls and never responds to `wait` calls.
 struct Echo {
     answered: AtomicUsize,
     memory: Limiter,
@@ -137,7 +137,7 @@ impl Node {
     }
 }
 
-/// Two nodes, of which the first one can call the second one.
+/// Creates two nodes, where the first can call the second.
 async fn pair() -> (Node, Node, String, watch::Sender<bool>, JoinHandle<()>) {
     let one = Node::new();
     let two = Node::new();
@@ -209,7 +209,7 @@ async fn nodes_that_are_not_trusted_are_refused_in_the_handshake() {
             node: stranger.id.clone()
         }
     );
-    // A node that is trusted later is admitted after the pause that follows a failure.
+    // Once the node is trusted, it can connect as soon as its backoff has expired.
     two.admits(&stranger);
     tokio::time::sleep(Duration::from_millis(100)).await;
     stranger.call(&two, "echo", "hello").await.unwrap();

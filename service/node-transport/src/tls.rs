@@ -1,5 +1,5 @@
-//! Mutual TLS 1.3 between nodes. Keys are compared, and dates are ignored: connections need neither a renewal of
-//! certificates nor a clock.
+//! Mutual TLS 1.3 between nodes. Peers are identified by public key and validity dates are ignored, so connections
+//! depend on neither certificate renewal nor a clock.
 
 use std::sync::Arc;
 
@@ -17,10 +17,11 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::{Directory, SetupError};
 
-/// Protocol name for ALPN (RFC 7301). A connection that the network diverts to another interface of the same node fails.
+/// ALPN protocol name (RFC 7301). It makes a connection fail if the network redirects it to a different interface of
+/// the same node.
 const PROTOCOL: &[u8] = b"cgs-node";
 
-/// The key of this node with its certificate.
+/// This node's private key and certificate.
 pub(crate) struct Credentials {
     provider: Arc<CryptoProvider>,
     certified: Arc<SingleCertAndKey>,
@@ -39,7 +40,7 @@ impl Credentials {
         })
     }
 
-    /// Returns the configuration for connections to one node.
+    /// Returns a TLS client configuration that accepts only the given node as the server.
     pub(crate) fn client(&self, node: &str) -> Result<Arc<ClientConfig>, Error> {
         let node = node.to_owned();
         let accepts = move |server: &PresentedServer<'_>| check(node_id(server.certificate)? == node);
@@ -55,7 +56,7 @@ impl Credentials {
         Ok(Arc::new(config))
     }
 
-    /// Returns the configuration for connections from the nodes that the directory admits.
+    /// Returns a TLS server configuration that accepts only the nodes that `directory` admits.
     pub(crate) fn server(&self, directory: Arc<dyn Directory>) -> Result<Arc<ServerConfig>, Error> {
         let accepts = move |client: &CertificateDer<'_>| check(directory.admits(&node_id(client)?, client));
         let verifier = PeerVerifier::of_clients(&self.provider, accepts).tls13_only();
@@ -71,18 +72,19 @@ impl Credentials {
     }
 }
 
-/// Returns whether the two sides have agreed on the protocol. A side without ALPN does not fail by itself.
+/// Returns whether ALPN negotiated the node-to-node protocol. This must be checked explicitly, because the handshake
+/// succeeds if the peer does not use ALPN.
 pub(crate) fn speaks_protocol(alpn: Option<&[u8]>) -> bool {
     alpn == Some(PROTOCOL)
 }
 
-/// Returns the node id of a certificate: SHA-256 of its public key.
+/// Returns the node ID for a certificate, which is the SHA-256 hash of its public key.
 pub(crate) fn node_id(certificate: &CertificateDer<'_>) -> Result<String, Error> {
     let parsed = ParsedCertificate::try_from(certificate)?;
     Ok(hex::encode(crypto::sha256(&parsed.subject_public_key_info())))
 }
 
-/// Refuses a node with the alert `access_denied` unless it is accepted.
+/// If `is_accepted` is false, returns the error that rejects the peer with an `access_denied` alert.
 fn check(is_accepted: bool) -> Result<(), Error> {
     if is_accepted {
         Ok(())
