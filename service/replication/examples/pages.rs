@@ -1,7 +1,7 @@
-//! Measures the time for a page of earlier writes, from a short and a long history, and the time of a restart. No TLS,
-//! no HTTP. `pages [STATES]`
+//! Benchmarks reading a page of a key's write history, for a short and a long history, and restarting a node. TLS and
+//! HTTP are not involved. Usage: `pages [STATES]`
 //!
-//! The last line is JSON, with times in milliseconds.
+//! The last line of output is JSON, with times in milliseconds.
 
 use std::{
     path::{Path, PathBuf},
@@ -23,15 +23,15 @@ use replication::{
     open,
 };
 
-/// Writes in the short history.
+/// Number of writes in the short history.
 const SHORT: u64 = 10_000;
 /// Default number of writes in the long history.
 const LONG: u64 = 1_000_000;
-/// Transactions submitted concurrently; at most a full batch.
+/// Number of transactions submitted concurrently. Must not exceed a full batch.
 const AT_ONCE: u64 = 4000;
-/// Writes on a page.
+/// Number of writes per page.
 const PAGE: usize = 100;
-/// Pages read from each history.
+/// Number of pages read from each history.
 const PAGES: u64 = 101;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
@@ -59,17 +59,18 @@ async fn measure(root: &Path, long: u64) -> Result<String> {
     ))
 }
 
-/// Duration of a restart.
+/// The duration of each phase of a restart.
 struct Restart {
-    /// Loading the snapshot and the ledger after it.
+    /// Time to load the snapshot and the ledger entries that follow it.
     read: Duration,
-    /// After that, until transactions are ordered.
+    /// Time from the end of loading until the node orders transactions.
     started: Duration,
-    /// After that, until the whole ledger is indexed.
+    /// Time from when the node orders transactions until the whole ledger is indexed.
     indexed: Duration,
 }
 
-/// Writes one key this number of times, reads pages of its history, and restarts.
+/// Writes one key `states` times, reads pages of the key's history and restarts the node. Returns the median page time
+/// in milliseconds and the restart times.
 async fn history(directory: &Path, states: u64) -> Result<(f64, Restart)> {
     std::fs::create_dir(directory)?;
     let mut service = Service::new(directory.to_owned())?;
@@ -134,7 +135,8 @@ async fn write(replica: &Replica, states: u64) -> Result<()> {
     Ok(())
 }
 
-/// Returns the median time of a page in milliseconds, over ranges that start throughout the ledger, in both directions.
+/// Returns the median time to read a page, in milliseconds. The pages start at points throughout the ledger and are
+/// read in both directions.
 fn pages(replica: &Replica, states: u64) -> Result<f64> {
     let last = replica.committed().state.tx_id().seqno;
     let mut times = Vec::new();
@@ -185,7 +187,7 @@ fn milliseconds(time: Duration) -> f64 {
     time.as_secs_f64() * 1000.0
 }
 
-/// Persistent state of a node outside the ledger.
+/// The persistent state that a node keeps outside the ledger.
 struct Service {
     directory: PathBuf,
     service_key: SigningKey,

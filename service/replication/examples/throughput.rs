@@ -1,6 +1,7 @@
-//! Measures the throughput of the commit path alone: no TLS, no HTTP. `throughput [DIRECTORY] [SECONDS] [NODES]`
+//! Benchmarks the throughput of the commit path alone, without TLS or HTTP. Usage:
+//! `throughput [DIRECTORY] [SECONDS] [NODES]`
 //!
-//! All nodes run in this process, with a disk directory and a commit thread each.
+//! All nodes run in this process, each with its own directory on disk and its own commit thread.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -64,7 +65,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Calls the other nodes directly.
+/// An in-process transport that calls the other nodes directly.
 struct Direct(Nodes);
 
 impl Transport for Direct {

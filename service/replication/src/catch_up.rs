@@ -1,9 +1,10 @@
-//! Brings a node up to date that lacks transactions which the leader has purged from its raft log.
+//! Catch-up for a node that is missing transactions which the leader has already purged from its Raft log.
 //!
-//! The leader sends a raft snapshot, which names only the end of a complete chunk. openraft counts a follower as up to
-//! date as soon as it begins to install a snapshot, and a vote must not count for transactions that are on no disk. So the
-//! receiver fetches the chunk files first and applies them like replicated batches, one at a time, and openraft hears of
-//! the snapshot afterwards. An interrupted transfer continues after the last batch, on this or another leader's demand.
+//! The leader sends a Raft snapshot that contains no ledger data, only the position where a complete chunk ends.
+//! openraft considers a follower up to date as soon as the follower starts installing a snapshot, but a follower must
+//! not count towards the quorum for transactions that are not on its disk. The receiver therefore first fetches the
+//! chunk files and applies them one batch at a time, like replicated batches, and only then passes the snapshot to
+//! openraft. An interrupted transfer resumes after the last applied batch when any leader sends a snapshot again.
 
 use std::{
     sync::{Arc, Mutex},
@@ -24,10 +25,10 @@ use crate::{
     transfer::{FileSource, SignedBatches},
 };
 
-/// Maximum time for which the leader waits for a response. It asks again later.
+/// Maximum time to keep the leader waiting for a response during a transfer. The leader retries later.
 const MAX_WAIT: Duration = Duration::from_secs(1);
 
-/// The chunk files of a raft snapshot are not on this node yet.
+/// Error returned while the chunk files covered by a Raft snapshot are still being downloaded.
 #[derive(Debug, thiserror::Error)]
 #[error("the ledger ends at seqno {have}; chunk files up to seqno {wanted} are still being fetched")]
 pub(crate) struct StillFetching {
@@ -35,12 +36,12 @@ pub(crate) struct StillFetching {
     wanted: u64,
 }
 
-/// Fetches the chunk files of raft snapshots.
+/// Downloads the chunk files that a Raft snapshot covers.
 pub(crate) struct CatchUp {
     machine: StateMachine,
     shared: Arc<ReplicaState>,
     transport: Arc<dyn Transport>,
-    /// The transfer that runs, or the last one.
+    /// The current or most recent transfer task.
     running: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -54,22 +55,22 @@ impl CatchUp {
         }
     }
 
-    /// Returns the last transaction that this node has applied.
     pub(crate) fn last(&self) -> TxId {
         self.shared.committed().state.tx_id()
     }
 
-    /// Ensures that the transactions of a raft snapshot are in the ledger files of this node, and fetches them if needed:
-    /// from the sender, or else from another one of `members`.
+    /// Ensures that this node's ledger files contain the transactions covered by a Raft snapshot. Missing transactions
+    /// are fetched from the snapshot's sender, falling back to the other `members`.
     ///
     /// # Errors
-    /// [`StillFetching`] after a short time. The transfer continues.
+    /// Returns [`StillFetching`] if the transfer does not finish within a short time. The transfer continues in the
+    /// background.
     pub(crate) async fn prepare(
         &self,
         members: impl Iterator<Item = String>,
         snapshot: &[u8],
     ) -> Result<(), StillFetching> {
-        // openraft reports malformed data.
+        // Leave it to openraft to report a malformed snapshot.
         let Ok(SnapshotContent {
             seqno: wanted, node, ..
         }) = SnapshotContent::from_bytes(snapshot)
@@ -95,7 +96,7 @@ impl CatchUp {
         })
     }
 
-    /// Starts a transfer, unless one is running.
+    /// Starts a chunk file transfer unless a transfer is already running.
     fn start(&self, nodes: Vec<String>, wanted: u64) {
         let mut running = lock(&self.running);
         if running.as_ref().is_some_and(|running| !running.is_finished()) {
@@ -113,7 +114,7 @@ impl CatchUp {
                     return tracing::info!(wanted, "finished fetching chunk files");
                 };
                 if let ReplicationError::Transfer(_) = why {
-                    // All nodes were asked. The leader will demand the files again.
+                    // Every node has been tried. The transfer restarts when the leader resends its snapshot.
                     return tracing::warn!(error = %why, "cannot fetch chunk files");
                 }
                 tracing::warn!(error = %why, "cannot fetch chunk files; another node may have them");
@@ -132,7 +133,7 @@ impl Drop for CatchUp {
     }
 }
 
-/// Fetches and applies transactions up to the end of a chunk, `wanted`.
+/// Fetches and applies transactions up to seqno `wanted`, which must be the end of a chunk.
 async fn fetch(machine: &StateMachine, source: &mut FileSource, wanted: u64) -> Result {
     let (mut position, mut next) = machine.lock().await.next_position();
     let invalid = |start: u64, why| ReplicationError::ledger("chunk file from another node", start, why);
@@ -144,7 +145,7 @@ async fn fetch(machine: &StateMachine, source: &mut FileSource, wanted: u64) -> 
         while let Some(batch) = batches.next().map_err(|why| invalid(next, why))? {
             let mut applier = machine.lock().await;
             if !applier.append_fetched(next, &batch)? {
-                // The raft log has provided it, so it may provide the rest as well.
+                // This batch has already arrived through the Raft log, which may deliver the remaining batches too.
                 return Ok(());
             }
             next = applier.next_position().1;
@@ -152,7 +153,7 @@ async fn fetch(machine: &StateMachine, source: &mut FileSource, wanted: u64) -> 
             if failpoints::active(Failpoint::InstalledSnapshotTruncated) {
                 return Ok(());
             }
-            // Lets messages of the leader pass.
+            // Yield so that messages from the leader can be processed.
             tokio::task::yield_now().await;
         }
         if position.offset >= piece.end {

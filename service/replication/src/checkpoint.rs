@@ -1,4 +1,5 @@
-//! The position up to which chunk files are complete, and the comparison of the open one with the raft log.
+//! The checkpoint, which records how far the chunk files are complete, and the check of the open chunk file against the
+//! Raft log.
 
 use std::{
     path::{Path, PathBuf},
@@ -20,17 +21,17 @@ use crate::{
     failpoints::{self, Failpoint},
 };
 
-/// Position up to which chunk files are complete and synced, in the ledger and in the raft log.
+/// The ledger and Raft log position up to which all chunk files are complete and synced.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Checkpoint {
     /// Last seqno of the last complete chunk.
     pub(crate) seqno: u64,
-    /// Raft log entry that contained it.
+    /// ID of the Raft log entry that contained `seqno`.
     pub(crate) log_id: Option<LogId<u64>>,
-    /// Membership at that entry.
+    /// Cluster membership as of `log_id`.
     pub(crate) membership: StoredMembership<u64, BasicNode>,
-    /// Merkle root there. Not stored: a start computes it again.
+    /// Merkle root at `seqno`. The root is not persisted, but recomputed at startup.
     #[serde(skip)]
     pub(crate) root: Option<Digest>,
 }
@@ -45,7 +46,7 @@ impl Checkpoint {
         }
     }
 
-    /// Returns its position in the ledger.
+    /// Returns the checkpoint's ledger position.
     pub(crate) fn end(&self) -> ChunkEnd {
         ChunkEnd {
             seqno: self.seqno,
@@ -54,19 +55,20 @@ impl Checkpoint {
     }
 }
 
-/// The end of a complete chunk.
+/// The ledger position at which a complete chunk ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ChunkEnd {
     /// Last seqno of the chunk.
     pub(crate) seqno: u64,
-    /// Merkle root over all transactions up to it.
+    /// Merkle root over all transactions up to `seqno`.
     pub(crate) root: Option<Digest>,
 }
 
-/// Persistent [`Checkpoint`]: a line of hex (HMAC-SHA256 of the rest), then JSON.
+/// The file that persists the [`Checkpoint`]. The first line is the hex-encoded HMAC-SHA256 of the JSON that follows.
 ///
-/// The raft log is purged only up to the checkpoint, so the checkpoint is written and synced first. A rollback of this
-/// file by the host is detected: the raft log no longer reaches back to the older checkpoint.
+/// The Raft log is only purged up to the checkpoint, so the checkpoint is written and synced before each purge. If the
+/// host rolls this file back, the node detects the rollback because the Raft log no longer reaches back to the older
+/// checkpoint.
 pub(crate) struct CheckpointFile {
     disk: Arc<dyn Disk>,
     path: PathBuf,
@@ -75,7 +77,7 @@ pub(crate) struct CheckpointFile {
 }
 
 impl CheckpointFile {
-    /// Reads the file if it exists.
+    /// Loads the checkpoint from `path`, if the file exists.
     pub(crate) fn open(disk: Arc<dyn Disk>, path: PathBuf, mac_key: [u8; 32]) -> Result<Self> {
         let current = if disk.exists(&path)? {
             Some(read(&path, &disk.read(&path)?, &mac_key)?)
@@ -94,7 +96,7 @@ impl CheckpointFile {
         lock(&self.current).clone()
     }
 
-    /// Returns the position of the checkpoint in the raft log.
+    /// Returns the checkpoint's position in the Raft log.
     pub(crate) fn log_id(&self) -> Option<LogId<u64>> {
         lock(&self.current).as_ref().and_then(|current| current.log_id)
     }
@@ -116,7 +118,7 @@ impl CheckpointFile {
         Ok(())
     }
 
-    /// Checks that the raft log, purged up to `purged` and ending with `last`, continues this checkpoint.
+    /// Checks that the checkpoint lies within the Raft log, which is purged up to `purged` and ends at `last`.
     pub(crate) fn check(&self, purged: Option<LogId<u64>>, last: Option<LogId<u64>>) -> Result {
         let reaches = self
             .get()
@@ -139,7 +141,8 @@ impl CheckpointFile {
     }
 }
 
-/// Returns the seqno of a checkpoint whose MAC key is lost; `None` if there is no valid one.
+/// Reads a checkpoint's seqno without verifying the MAC, for use when the MAC key is lost. Returns `None` if the file
+/// is missing or malformed.
 pub(crate) fn read_unauthenticated(disk: &dyn Disk, path: &Path) -> Result<Option<u64>> {
     let bytes = if disk.exists(path)? {
         disk.read(path)?
@@ -173,12 +176,13 @@ fn read(path: &Path, bytes: &[u8], mac_key: &[u8; 32]) -> Result<Checkpoint> {
     serde_json::from_slice(json).map_err(|why| invalid(why.to_string()))
 }
 
-// The open chunk file of a previous process.
+// Validation of the open chunk file left behind by a previous process.
 
-/// Checks that the leftover file `left` of the chunk starting at `start` agrees with `entries`.
+/// Checks that `left`, the contents of a leftover open chunk file that starts at seqno `start`, is consistent with
+/// `entries`.
 ///
-/// The file was never synced, so after a power loss any part of it may be missing or zero. All other bytes must be
-/// equal, and the file must not be longer than `entries` (plus the offset table if the chunk is `complete`).
+/// The file was never synced, so any part of it may be missing or zeroed after a power loss. All other bytes must
+/// match, and the file must not extend beyond `entries` (plus the offset table if the chunk is `complete`).
 pub(crate) fn check_open_chunk(start: u64, left: &[u8], entries: &[u8], complete: bool) -> Result {
     let table = CHUNK_HEADER_LEN + entries.len() as u64;
     let header = if complete { table.to_le_bytes() } else { [0; 8] };
@@ -227,7 +231,7 @@ pub(crate) fn entry_offsets(entries: &[u8]) -> Vec<u32> {
 mod tests {
     use super::*;
 
-    /// Two entries with 4 bytes each after their headers.
+    /// Returns two ledger entries, each with a 4-byte body.
     fn entries() -> Vec<u8> {
         [
             [1u8, 0, 4, 0, 0, 0, 0, 0, 9, 9, 9, 9],

@@ -1,4 +1,4 @@
-//! The commit thread: starts consensus, sequencer and state machine, and cleans up after them.
+//! The commit thread, which runs consensus, the sequencer and the state machine, and cleans up when they stop.
 
 use std::{collections::BTreeMap, sync::Arc, thread::JoinHandle};
 
@@ -32,8 +32,8 @@ use crate::{
     types::{TypeConfig, raft_error},
 };
 
-/// Capacity of the request channel: the requests that [`PendingLimits`](crate::transaction::PendingLimits) admits, plus the stop request and the
-/// evidence of a snapshot.
+/// Capacity of the request channel. It covers every request that [`PendingLimits`](crate::transaction::PendingLimits)
+/// admits, plus the stop request and a snapshot evidence request.
 const MAX_REQUESTS: usize = PENDING.slots + PENDING_GOVERNANCE.slots + 8;
 
 /// Recovered state and configuration that the commit thread starts from.
@@ -45,7 +45,7 @@ pub(crate) struct Components {
     pub(crate) last_applied: Option<LogId<u64>>,
     pub(crate) membership: StoredMembership<u64, BasicNode>,
     pub(crate) secrets: LedgerSecrets,
-    /// Keys that an earlier process has prepared for a rekey.
+    /// Candidate ledger secrets that a previous process prepared for a rekey.
     pub(crate) candidates: Vec<AesKey>,
     pub(crate) signer: Signer,
     pub(crate) chunk_size: u64,
@@ -53,13 +53,13 @@ pub(crate) struct Components {
     pub(crate) index: IndexOptions,
     /// Configuration of the snapshot writer; `None` disables snapshots.
     pub(crate) snapshots: Option<SnapshotSetup>,
-    /// The private tables that a recovery still has to restore.
+    /// The private tables that disaster recovery has yet to restore.
     pub(crate) missing_private: Option<MissingPrivate>,
     pub(crate) member: Member,
 }
 
-/// Starts the commit thread. A node that bootstraps its group returns once it orders transactions, any other node at
-/// once.
+/// Starts the commit thread. If this node bootstraps its group, waits until the node is ordering transactions.
+/// Otherwise returns immediately.
 pub(crate) async fn start(components: Components) -> Result<Replica> {
     let reader = components.store.reader().clone();
     let committed = components.replay.committed();
@@ -99,7 +99,7 @@ pub(crate) async fn start(components: Components) -> Result<Replica> {
         snapshot_status,
     ));
     shared.set_missing_private(missing_private);
-    // It was not set before.
+    // `set` cannot fail, because the opener has not been set yet.
     let _ = secret_opener.map(|opener| shared.opener.set(opener));
     let tables = start_index(&index, &reader, &store, &shared)?;
     let checkpoint = Arc::new(checkpoint);
@@ -161,7 +161,7 @@ async fn why_it_ended(mut stopped: watch::Receiver<Option<Result<(), String>>>) 
     ReplicationError::Raft(why.unwrap_or_else(|| "the commit thread exited unexpectedly".into()))
 }
 
-/// Runs the commit path on its own thread, or on the runtime of a simulation.
+/// Runs the commit path on a dedicated thread, or on `runtime` in a simulation.
 fn spawn(commit: impl Future<Output = ()> + Send + 'static, runtime: Option<Handle>) -> Result<Option<JoinHandle<()>>> {
     if let Some(runtime) = runtime {
         runtime.spawn(commit);
@@ -175,8 +175,8 @@ fn spawn(commit: impl Future<Output = ()> + Send + 'static, runtime: Option<Hand
     thread.map(Some).map_err(ReplicationError::Thread)
 }
 
-/// Starts indexing: first the ledger before the snapshot, if there is one, then each chunk that is completed. Returns what
-/// reads their entries.
+/// Starts the indexer, which first indexes the ledger before the snapshot (if any) and then each chunk as it is
+/// completed. Returns the tables used to read the indexed entries.
 fn start_index(
     options: &IndexOptions,
     reader: &EntryReader,
@@ -195,10 +195,9 @@ fn start_index(
     Ok(tables)
 }
 
-/// Fails all pending requests when the commit thread ends, also after a panic.
+/// Guard that fails all pending requests when the commit thread exits, even if it panics.
 struct Cleanup {
     shared: Arc<ReplicaState>,
-    /// Thread that writes snapshots.
     snapshot_thread: Option<JoinHandle<()>>,
 }
 
@@ -207,7 +206,7 @@ impl Drop for Cleanup {
         self.shared.fail_in_flight();
         self.shared.index.get().into_iter().for_each(|index| index.stop());
         self.shared.snapshots.close();
-        // The panic hook has reported a panic of that thread.
+        // If the snapshot thread panicked, the panic hook has already reported it.
         let _ = self.snapshot_thread.take().map(JoinHandle::join);
     }
 }
@@ -232,7 +231,7 @@ async fn commit(
         start_election(&raft, links.id(), is_new).await?;
     }
     let started = async {
-        // A node that joins a group may never become its leader.
+        // Only a bootstrapping node waits for its first term, because a joining node may never become leader.
         if !bootstraps || first_term_started.await.is_ok() {
             // The receiver is gone if the node is already stopping.
             let _ = ready.send(raft.clone());
@@ -243,7 +242,7 @@ async fn commit(
     result
 }
 
-/// Clears the committed flag of the stored vote. Otherwise openraft resumes the leadership of the previous process in
+/// Clears the `committed` flag on the stored vote. Otherwise openraft would resume the previous process's leadership in
 /// the same term.
 async fn clear_committed_vote(mut log: SegmentLog) -> Result<SegmentLog, String> {
     if let Some(vote) = log.vote().filter(|vote| vote.committed) {
@@ -256,9 +255,11 @@ async fn clear_committed_vote(mut log: SegmentLog) -> Result<SegmentLog, String>
     Ok(log)
 }
 
-/// Starts an election for a new term. In a group of one the node's own vote suffices, but each start needs a term of
-/// its own. The creator of a group has no name until another node joins: a start that is interrupted before the first
-/// transaction is followed by one with another key.
+/// Starts an election for a new term. In a single-node group the node's own vote is enough, but every startup needs a
+/// fresh term.
+///
+/// The group's creator is not recorded under its node ID until another node joins. If startup is interrupted before the
+/// first transaction, the next attempt uses a different key.
 async fn start_election(raft: &Raft<TypeConfig>, id: u64, is_new: bool) -> Result<(), String> {
     if is_new {
         let members = BTreeMap::from([(id, BasicNode::default())]);

@@ -4,27 +4,27 @@ use disk::DiskError;
 use kv::{ReadConflict, State, TxId};
 use ledger::LedgerError;
 
-/// Result of an operation on the ledger of a replica.
+/// Result of a ledger operation on a replica.
 pub type Result<T = (), E = ReplicationError> = std::result::Result<T, E>;
 
-/// Error while opening or writing a ledger. Each text names the file or the seqno, and the remedy.
+/// An error while opening or writing a ledger. Each message gives the affected file or seqno and the remedy.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReplicationError {
-    /// The raft log is damaged, incomplete or from another node.
+    /// The Raft log is damaged or incomplete, or belongs to another node.
     #[error(transparent)]
     Log(#[from] crate::log::LogError),
-    /// The file system failed.
+    /// A file system operation failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// A ledger entry fails verification.
+    /// A ledger entry failed verification.
     #[error(
         "{file}: seqno {seqno}: {source}. Either the ledger was modified or damaged, or the stored ledger secrets \
          come from a different backup. Find a backup whose ledger passes verification, and restore both the ledger \
          and state directories from it"
     )]
     Ledger {
-        /// The chunk file, or `raft log`.
+        /// Name of the chunk file that contains the entry, or `raft log`.
         file: String,
         /// Seqno of the entry.
         seqno: u64,
@@ -42,7 +42,7 @@ pub enum ReplicationError {
         /// The missing or conflicting file.
         source: LedgerError,
     },
-    /// A chunk file and the raft log disagree about the same transactions.
+    /// A chunk file and the Raft log have different contents for the same transactions.
     #[error(
         "{file}: seqno {seqno} does not match the Raft log, so one of the two was modified. Restore the ledger and \
          state directories from the same backup"
@@ -50,18 +50,18 @@ pub enum ReplicationError {
     Diverged {
         /// The chunk file.
         file: String,
-        /// First transaction that differs.
+        /// Seqno of the first transaction that differs.
         seqno: u64,
     },
     /// A part of the ledger is missing.
     #[error("{place}: {missing}. Restore the missing file, or mount the volume that contains it")]
     Missing {
-        /// Directory or file that should contain it.
+        /// The directory or file that should contain the missing part.
         place: PathBuf,
         /// Description of the missing part.
         missing: String,
     },
-    /// The checkpoint file is invalid or does not match the raft log.
+    /// The checkpoint file is invalid or does not match the Raft log.
     #[error("{file}: {why}. Restore the ledger and state directories from the same backup")]
     Checkpoint {
         /// The checkpoint file.
@@ -80,7 +80,8 @@ pub enum ReplicationError {
         /// The failed check.
         source: LedgerError,
     },
-    /// The ledger ends before the evidence of a complete snapshot, so it was rolled back.
+    /// The ledger ends before the transaction that records a complete snapshot's evidence, which means that the ledger
+    /// was rolled back.
     #[error(
         "{file}: the ledger was rolled back. This snapshot is recorded at seqno {evidence}, but the ledger ends at \
          {last}. Restore the latest ledger and state directories. Remove the snapshot only if you intend to discard \
@@ -94,13 +95,13 @@ pub enum ReplicationError {
         /// Last seqno of the ledger.
         last: u64,
     },
-    /// The recovery of this ledger did not end, so its private tables are missing.
+    /// Disaster recovery of this ledger did not finish, so the private tables are missing.
     #[error(
         "the recovery that began at seqno {since} did not finish, and cannot be resumed after a restart. Start the \
          recovery again"
     )]
     RecoveryUnfinished {
-        /// First seqno of the recovery.
+        /// Seqno at which the recovery began.
         since: u64,
     },
     /// A ledger cannot be recovered because of a damaged or modified file.
@@ -115,12 +116,12 @@ pub enum ReplicationError {
         file: String,
         /// Seqno of the entry.
         seqno: u64,
-        /// Last transaction that the earlier service provably signed.
+        /// The last transaction that the previous service verifiably signed.
         last: TxId,
         /// The failed check.
         source: Box<LedgerError>,
     },
-    /// The ledger belongs to another service than the expected one.
+    /// The ledger belongs to a different service than expected.
     #[error(
         "the ledger belongs to the service with key {found}, but the previous service certificate has key \
          {expected}. Nothing was changed. Restore the correct ledger, or provide the service certificate that \
@@ -132,66 +133,66 @@ pub enum ReplicationError {
         /// Key ID of the service in the ledger.
         found: String,
     },
-    /// The ledger secret for new transactions is missing or was used by an earlier process.
+    /// The ledger secret for new transactions is missing, or a previous process has already used it.
     #[error("the ledger secret for seqno {next} is missing or has already been used")]
     LedgerSecretReused {
         /// Seqno of the next transaction.
         next: u64,
     },
-    /// The raft log is that of a node in a group with other voters. It may lack transactions that the group has
-    /// committed, and must not vote again under its ID.
+    /// The Raft log belongs to a node whose group has other voters. The log may be missing committed transactions, so
+    /// the node must not vote again under the same ID.
     #[error(
         "this node cannot resume from its disk because the service has other voting nodes. Rejoin the service with \
          empty directories. If a majority of the voting nodes is lost, recover the service"
     )]
     OtherVoters,
-    /// The raft log does not name this node.
+    /// This node is not in the membership recorded in the Raft log.
     #[error("the Raft log does not list this node as a cluster member")]
     NotMember,
-    /// A newer release writes the ledger in formats that this one does not know.
+    /// The ledger uses a format level from a newer cgs version, which this version does not support.
     #[error(
         "the service uses format level {level}, but this cgs version only supports levels up to {supported}. Install \
          a newer version"
     )]
     NewerFormat {
-        /// The level in use.
+        /// The format level in use.
         level: u64,
-        /// The highest level that this release supports.
+        /// The highest format level that this version supports.
         supported: u64,
     },
-    /// No other node provides a ledger file.
+    /// A ledger file could not be fetched from any other node.
     #[error(transparent)]
     Transfer(#[from] TransferError),
-    /// A joining node got the ledger of another service.
+    /// A joining node received the ledger of a different service.
     #[error(
         "the other nodes belong to the service with key {found}, but the configured service certificate has key \
          {expected}. Correct the certificate or the address"
     )]
     JoinsOtherService {
-        /// Key ID in the given certificate.
+        /// Key ID in the configured service certificate.
         expected: String,
         /// Key ID of the service in the ledger.
         found: String,
     },
-    /// A joining node found files of an earlier one.
+    /// A joining node found files left by a previous node.
     #[error("{directory} contains files from a previous node. Use empty directories to join the service")]
     Occupied {
         /// The state directory.
         directory: PathBuf,
     },
-    /// This node has another ledger than the leader.
+    /// This node's ledger has diverged from the leader's.
     #[error(
         "this node's transactions up to seqno {seqno} differ from the primary's, which means that a file on another \
          node was modified. Rejoin the service with empty directories"
     )]
     Forked {
-        /// Last seqno of the ledger of this node.
+        /// Last seqno in this node's ledger.
         seqno: u64,
     },
     /// openraft stopped with an error.
     #[error("consensus stopped: {0}")]
     Raft(String),
-    /// A thread of the commit path panicked.
+    /// A thread on the commit path panicked.
     #[error("internal error: a commit thread panicked (see log). Restart the node and report the bug")]
     Panicked,
     /// A thread could not be started.
@@ -200,9 +201,9 @@ pub enum ReplicationError {
 }
 
 impl ReplicationError {
-    /// Wraps an error at a transaction. I/O errors such as a full disk or a missing permission become [`Self::Disk`]:
-    /// they say nothing about the integrity of the ledger, and restoring a backup because of them would lose committed
-    /// transactions.
+    /// Wraps an error that occurred at transaction `seqno`. I/O errors, such as a full disk or a missing permission,
+    /// become [`Self::Disk`] instead. They do not indicate ledger corruption, and restoring a backup in response would
+    /// lose committed transactions.
     pub(crate) fn ledger(file: impl ToString, seqno: u64, source: impl Into<LedgerError>) -> Self {
         match source.into() {
             LedgerError::Disk(why) => Self::Disk(why),
@@ -226,10 +227,10 @@ impl ReplicationError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SubmitError {
-    /// A value in the read set has changed: run the transaction again on `head`.
+    /// A value in the transaction's read set has changed. The caller should rerun the transaction against `head`.
     #[error("{why}")]
     Conflict {
-        /// The conflict.
+        /// The conflicting read.
         why: ReadConflict,
         /// The latest state, including uncommitted transactions.
         head: Box<State>,
@@ -237,40 +238,41 @@ pub enum SubmitError {
     /// The transaction exceeds the maximum size.
     #[error("the transaction is {bytes} bytes long, but the limit is {limit} bytes")]
     TooLarge {
-        /// Size of the transaction in the ledger.
+        /// Size of the transaction as a ledger entry.
         bytes: usize,
-        /// The limit.
+        /// Maximum transaction size in bytes.
         limit: usize,
     },
-    /// The rekey record does not lead from the current ledger secret to the one that is passed with the transaction,
-    /// because it was built on another state.
+    /// The rekey record was built on a different state, so it does not link the current ledger secret to the new secret
+    /// submitted with the transaction.
     #[error("the key rotation is not based on the current ledger secret")]
     InvalidRekey,
-    /// The transaction reads or writes private tables, which a recovery has not restored yet.
+    /// The transaction reads or writes private tables that disaster recovery has not restored yet.
     #[error("the private tables have not been recovered yet")]
     PrivateMissing,
-    /// The commit queue is full, by number or by memory. The transaction has had no effect.
+    /// The commit queue has reached its count or memory limit. The transaction had no effect.
     #[error("the commit queue is full ({waiting} transactions are waiting to be written)")]
     Busy {
         /// Number of queued transactions.
         waiting: usize,
     },
-    /// This node is not the leader of its group. The transaction has had no effect.
+    /// This node is not the leader. The transaction had no effect.
     #[error("this node is not the primary")]
     NotLeader,
-    /// No majority of the nodes answers this node, the leader. The transaction has had no effect.
+    /// This node is the leader but cannot reach a majority of the nodes. The transaction had no effect.
     #[error("a majority of the nodes cannot be reached")]
     NoQuorum,
-    /// This node has lost its leadership, or the answers of a majority, after it has accepted the transaction, which may still
-    /// be committed.
+    /// This node lost its leadership or its quorum after accepting the transaction. The transaction may still be
+    /// committed.
     #[error("the transaction has not been confirmed by a majority of the nodes, but may still take effect")]
     Unconfirmed,
-    /// The node is shutting down, or has stopped after a write error. The transaction may be committed.
+    /// The node is shutting down, or has stopped after a write error. The transaction may or may not have been
+    /// committed.
     #[error("the node is shutting down")]
     Stopping,
 }
 
-/// No node provides a file.
+/// A file could not be fetched from any other node.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot fetch {file} from another node: {why}")]
 pub struct TransferError {

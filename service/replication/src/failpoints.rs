@@ -1,7 +1,7 @@
-//! Failpoints: deliberate bugs that the tests of this crate enable, to prove that the tests detect them.
+//! Failpoints are deliberate bugs that this crate's tests enable in order to prove that the tests detect them.
 //!
-//! They exist only with the Cargo feature `failpoints`, which is requested by this crate's dev-dependency on itself and
-//! by nothing else. Without the feature, [`active`] is a constant `false` and the guarded code is compiled out.
+//! Failpoints require the `failpoints` Cargo feature, which only this crate's dev-dependency on itself enables. Without
+//! the feature, [`active`] is a constant `false` and the guarded code is compiled out.
 
 /// A deliberate bug, named after its effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -11,47 +11,47 @@
     expect(unreachable_pub, reason = "public for tests only")
 )]
 pub enum Failpoint {
-    /// Clients get their answer when the batch is sealed, before it is durable.
+    /// Clients receive their response when the batch is sealed, before it is durable.
     AcknowledgedBeforeDurable,
-    /// Recovery removes the last frame of the raft log although it is valid.
+    /// Crash recovery removes the last Raft log frame even though the frame is valid.
     ValidFrameTruncated,
-    /// Recovery accepts a torn last frame of the raft log.
+    /// Crash recovery accepts a torn frame at the end of the Raft log.
     TornFrameAccepted,
-    /// Recovery does not erase a torn frame before the next frame overwrites its beginning.
+    /// Crash recovery does not erase a torn frame before the next frame overwrites its beginning.
     TornFrameNotErased,
-    /// A restart keeps using the ledger secret of the previous process.
+    /// A restarted node keeps using the previous process's ledger secret.
     LedgerSecretReused,
     /// The checkpoint is written before the chunk file is complete.
     CheckpointBeforeChunk,
-    /// The checkpoint is kept in memory only, and the raft log is purged up to it.
+    /// The checkpoint is never persisted, but the Raft log is still purged up to it.
     CheckpointNotWritten,
-    /// The raft log is purged before the chunk with the same entries is complete.
+    /// Raft log entries are purged before the chunk that contains them is complete.
     LogPurgedBeforeChunk,
-    /// A restart trusts the open chunk file of the previous process.
+    /// A restarted node trusts the previous process's open chunk file.
     OpenChunkTrusted,
-    /// A new segment of the raft log is renamed before its content is synced.
+    /// A new Raft log segment is renamed before its contents are synced.
     SegmentRenamedBeforeSync,
-    /// A vote is kept in memory only.
+    /// A Raft vote is held in memory but never persisted.
     VoteNotPersisted,
-    /// After a failed sync, the raft log continues on a new file handle.
+    /// After a failed sync, the Raft log continues writing through a new file handle.
     FailedSyncIgnored,
-    /// A failed write to the raft log is treated as successful.
+    /// A failed Raft log write is treated as successful.
     FailedWriteIgnored,
-    /// A batch is applied although it was sealed in an earlier term than the one that logged it.
+    /// A batch is applied even though it was sealed in an older term than the term of its log entry.
     StaleBatchApplied,
-    /// A new leader orders transactions before it has applied all committed entries of earlier terms.
+    /// A new leader orders transactions before applying all committed entries from previous terms.
     LeaderNotCaughtUp,
-    /// A new leader orders transactions in the view of its predecessor.
+    /// A new leader orders transactions in its predecessor's view.
     ViewReused,
-    /// On loss of leadership, waiting clients are told that their transactions are committed.
+    /// When a node loses leadership, it reports pending transactions to their clients as committed.
     AcknowledgedOnLeadershipLoss,
     /// A former leader keeps the ledger secret of an uncommitted rekey.
     UncommittedSecretKept,
-    /// A former leader indexes uncommitted writes after other transactions have taken their seqnos.
+    /// A former leader indexes its uncommitted writes after their seqnos were reassigned to other transactions.
     UncommittedWritesIndexed,
-    /// A former leader keeps waiting for its batch in flight.
+    /// A former leader keeps waiting for its in-flight batch.
     LeadershipLossIgnored,
-    /// A leader answers linearizable reads without confirming its leadership with a quorum.
+    /// A leader serves linearizable reads without confirming its leadership with a quorum.
     ReadWithoutQuorum,
     /// A follower ignores replicated rekeys.
     ReplicatedRekeyIgnored,
@@ -61,33 +61,35 @@ pub enum Failpoint {
     ReplicatedChunkEndIgnored,
     /// A follower applies only the first batch of an installed snapshot.
     InstalledSnapshotTruncated,
-    /// A node stands for election without asking the others first.
+    /// A node starts an election without first polling the other voters (pre-vote).
     ElectionWithoutPoll,
-    /// All nodes stand for election after the same time.
+    /// The election timeout is not randomised, so all nodes use the same value.
     PatienceNotRandom,
-    /// A leader that no majority answers keeps sending.
+    /// A leader keeps sending messages although it cannot reach a majority.
     IsolatedLeaderNotSilent,
-    /// A large message begins anew whenever openraft has waited for a heartbeat.
+    /// A large message is resent from the start each time openraft times out after one heartbeat interval.
     AppendBegunAnew,
-    /// A node that has started again votes before it has what its disk may have lost.
+    /// A restarted node votes before regaining the entries that its disk may have lost.
     VotesAtOnce,
-    /// Removed nodes, which get no further ledger secret, keep their votes.
+    /// Removed nodes remain voters, although they receive no further ledger secrets.
     VotesOfRemovedKept,
-    /// The voters can change while a new ledger secret is about to be committed.
+    /// The voter set can change while a new ledger secret is about to be committed.
     VotersNotLocked,
-    /// All voters that are left after a removal keep their votes, even if one of them is down and all are needed.
+    /// After a removal, all remaining voters stay voters, even if one of them is down and the quorum needs them all.
     RemainingVotesKept,
-    /// A leader that hands over does not tell its successor that nothing was lost.
+    /// During a handover, the leader does not confirm to its successor that no entries were lost.
     SuccessorNotTold,
-    /// Not a bug: the node is of the next release, which supports one more level of formats.
+    /// Not a bug. Simulates the next cgs version, which supports one more format level.
     NextRelease,
-    /// A replaced node reuses its raft ID with an empty vote. Only the test harness can do this.
+    /// A replacement node reuses the old Raft ID with an empty vote. Only the test harness can inject this bug.
     #[cfg(feature = "failpoints")]
     VoteForgotten,
-    /// A decision stands although its state was read before the present term. Only callers can do this.
+    /// A decision is accepted although it is based on state read before the current term. Only callers of this crate
+    /// can inject this bug.
     #[cfg(feature = "failpoints")]
     EarlierViewAccepted,
-    /// The record of a restart does not have the new ledger secret for the other nodes. Only callers can do this.
+    /// The restart record omits the new ledger secret for the other nodes. Only callers of this crate can inject this
+    /// bug.
     #[cfg(feature = "failpoints")]
     RestartSecretNotSent,
 }
@@ -97,7 +99,7 @@ thread_local! {
     static ENABLED: std::cell::Cell<Option<Failpoint>> = const { std::cell::Cell::new(None) };
 }
 
-/// Enables a failpoint, or none, for this thread and for the threads of ledgers that it starts.
+/// Enables a failpoint for this thread and for the threads of any ledger that it starts. `None` disables failpoints.
 #[cfg(feature = "failpoints")]
 pub fn enable(failpoint: impl Into<Option<Failpoint>>) {
     ENABLED.set(failpoint.into());
@@ -110,13 +112,13 @@ pub fn active(failpoint: Failpoint) -> bool {
     ENABLED.get() == Some(failpoint)
 }
 
-/// Failpoints are compiled out: always `false`.
+/// Always returns `false`, because failpoints are compiled out.
 #[cfg(not(feature = "failpoints"))]
 pub(crate) const fn active(_failpoint: Failpoint) -> bool {
     false
 }
 
-/// Wraps the work of a new thread so that it inherits the failpoint of this thread.
+/// Wraps a new thread's closure so that it inherits the current thread's failpoint.
 #[cfg(feature = "failpoints")]
 pub(crate) fn inherit<T>(work: impl FnOnce() -> T + Send) -> impl FnOnce() -> T + Send {
     let failpoint = ENABLED.get();
@@ -126,7 +128,7 @@ pub(crate) fn inherit<T>(work: impl FnOnce() -> T + Send) -> impl FnOnce() -> T 
     }
 }
 
-/// Failpoints are compiled out: returns `work` unchanged.
+/// Returns `work` unchanged, because failpoints are compiled out.
 #[cfg(not(feature = "failpoints"))]
 pub(crate) fn inherit<T>(work: impl FnOnce() -> T + Send) -> impl FnOnce() -> T + Send {
     work

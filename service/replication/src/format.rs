@@ -1,8 +1,10 @@
-//! The level of the formats that nodes exchange and store: messages, entries, chunk files and snapshots.
+//! The format level, which versions everything that nodes exchange and store: messages, entries, chunk files and
+//! snapshots.
 //!
-//! During an upgrade, nodes of two releases work together. A release with a new format supports one level more, says so
-//! in the record of each of its nodes, and keeps to the level in use. The leader raises that level once all trusted nodes
-//! support the next one. A release that does not support the level in use cannot read the ledger from there on, and stops.
+//! During an upgrade, nodes running two cgs versions work together. A version that introduces a new format supports one
+//! more level and advertises this in each node's record, but keeps to the level currently in use. The leader raises the
+//! level once all trusted nodes support the next level. A node that does not support the level in use cannot read the
+//! ledger beyond that point, and stops.
 
 use kv::{State, Tx, UNIT_KEY};
 use ledger::tables;
@@ -13,26 +15,26 @@ use crate::{
     failpoints::{self, Failpoint},
 };
 
-/// The highest level that this release supports.
+/// The highest format level that this cgs version supports.
 ///
 /// | Level | Formats |
 /// |---|---|
-/// | 1 | batches, messages and raft log of version 1; ledger and snapshots as in CCF |
+/// | 1 | Version 1 of batches, messages and the Raft log; ledger and snapshots as in CCF |
 pub const FORMAT_LEVEL: u64 = 1;
 
-/// The table with the level in use, a decimal number. It is absent for level 1.
+/// Table that stores the format level in use as a decimal number. The entry is absent for level 1.
 pub const FORMAT: &str = "public:cgs.format";
 
-/// The parts of a record in [`tables::NODES_INFO`] that matter here.
+/// The fields of a [`tables::NODES_INFO`] record that are needed to choose the format level.
 #[derive(Deserialize)]
 struct NodeRecord {
     status: String,
-    /// Highest level that the node supports.
+    /// Highest format level that the node supports.
     #[serde(default = "first")]
     format_level: u64,
 }
 
-/// Returns the level in use.
+/// Returns the format level in use.
 #[must_use]
 pub fn format_level(state: &State) -> u64 {
     let stored = state
@@ -41,14 +43,14 @@ pub fn format_level(state: &State) -> u64 {
     stored.unwrap_or_else(first)
 }
 
-/// Raises the level in use to the highest one that all trusted nodes support, this one included. Returns whether the
-/// transaction changes it.
+/// Raises the format level to the highest level that all trusted nodes support, including this node. Returns whether
+/// the level changed.
 ///
-/// A node that is trusted at the same time conflicts with the transaction.
+/// If another node becomes trusted concurrently, `tx` fails with a conflict.
 pub fn raise_format(tx: &mut Tx) -> bool {
     let used = format_level(tx.base());
     let records = tx.entries(tables::NODES_INFO).into_iter();
-    // The level of a node with an unreadable record is unknown.
+    // If a node's record cannot be parsed, its format level is unknown, so assume the lowest.
     let levels = records.map(|(_, json)| match serde_json::from_slice::<NodeRecord>(&json) {
         Ok(node) if node.status == "Trusted" => node.format_level,
         Ok(_) => u64::MAX,
@@ -61,7 +63,7 @@ pub fn raise_format(tx: &mut Tx) -> bool {
     next > used
 }
 
-/// Checks that this release can read what follows a state.
+/// Checks that this cgs version supports the format level of the entries that follow `state`.
 pub(crate) fn check_format(state: &State) -> Result {
     let level = format_level(state);
     let supported = supported();

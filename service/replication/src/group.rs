@@ -1,15 +1,16 @@
-//! The raft group of this node: messages to its other nodes, elections and membership.
+//! This node's Raft group: peer messaging, elections and membership.
 //!
-//! openraft decides what is committed. This module adds parts that it lacks:
+//! openraft decides what is committed. This module adds the parts that openraft lacks:
 //!
-//! - [`links`]: messages go on when openraft gives up waiting for them, and large ones are sent in parts.
-//! - [`elections`]: a node stands for election only if a majority would vote for it, so a returning node deposes nobody.
-//!   A leader falls silent when no majority answers it, so that the others elect another one.
-//! - [`seat`]: a node that has started again votes once it cannot do harm, whatever its disk has lost.
-//! - [`members`]: changes of the membership, and handing over the leadership.
-//! - [`voters`]: the rule for the choice of voters.
+//! - [`links`]: message delivery continues after openraft stops waiting, and large messages are sent in parts.
+//! - [`elections`]: a node starts an election only if a majority would vote for it (pre-vote), so a returning node
+//!   cannot depose the leader. A leader that cannot reach a majority stops sending, so that the other nodes elect a new
+//!   leader.
+//! - [`seat`]: a restarted node votes only when that is safe, regardless of what its disk has lost.
+//! - [`members`]: membership changes and leadership handover.
+//! - [`voters`]: the rule for choosing voters.
 //!
-//! All of this runs outside of the commit thread, which blocks while it writes to its disk.
+//! All of this runs outside the commit thread, which blocks during disk writes.
 
 mod elections;
 mod links;
@@ -44,10 +45,10 @@ use elections::Elections;
 use message_parts::Parts;
 use seat::SeatKeeper;
 
-/// This node as a member of its group, for the commit path.
+/// This node's group membership settings, as needed by the commit path.
 pub(crate) struct Member {
     pub(crate) links: GroupLinks,
-    /// Whether it creates the group, or resumes it as its only voter.
+    /// Whether this node creates the group or resumes it as the only voter.
     pub(crate) bootstraps: bool,
     pub(crate) runtime: Option<Handle>,
     pub(crate) secret_opener: Option<Arc<dyn SecretOpener>>,
@@ -56,7 +57,7 @@ pub(crate) struct Member {
 }
 
 impl GroupNode {
-    /// Returns this node as a member of the group whose log ends with `membership`.
+    /// Builds this node's [`Member`] for the group whose latest logged membership is `membership`.
     pub(crate) fn member(self, membership: &StoredMembership<u64, BasicNode>) -> Result<Member, ReplicationError> {
         let id = self.id(membership)?;
         let bootstraps = self.participation == Participation::Leads;
@@ -79,14 +80,13 @@ impl GroupNode {
     }
 }
 
-/// Returns the configuration of openraft.
 pub(crate) fn raft_config(timing: Timing) -> Result<Config, String> {
     let milliseconds = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX - 1);
     let config = Config {
         cluster_name: "cgs".into(),
         heartbeat_interval: milliseconds(timing.heartbeat),
-        // Elections are held by this module. This is the time for which a node refuses its vote after a message of the
-        // leader, and the limit of a request for votes.
+        // This module runs the elections, so the election timeout only sets how long a node refuses to vote after a
+        // message from the leader, and how long a vote request may take.
         election_timeout_min: milliseconds(timing.heartbeat * 2),
         election_timeout_max: milliseconds(timing.heartbeat * 2) + 1,
         enable_elect: false,
@@ -97,7 +97,7 @@ pub(crate) fn raft_config(timing: Timing) -> Result<Config, String> {
     config.validate().map_err(|why| why.to_string())
 }
 
-/// The group of a running node.
+/// A running node's handle to its Raft group.
 pub(crate) struct Group {
     raft: Raft<TypeConfig>,
     links: GroupLinks,
@@ -105,18 +105,19 @@ pub(crate) struct Group {
     files: FileServer,
     catch_up: CatchUp,
     view: watch::Receiver<GroupView>,
-    /// Term of the leader that hands over to this node, which stands for election; 0 if there is none.
+    /// Term of the leader that is handing over to this node, while this node campaigns to succeed it. 0 if no handover
+    /// is in progress.
     stands_after: Arc<AtomicU64>,
 }
 
 impl Group {
-    /// Starts elections. They end with openraft.
+    /// Spawns the election tasks, which exit when openraft stops.
     pub(crate) fn start(raft: Raft<TypeConfig>, links: GroupLinks, files: FileServer, catch_up: CatchUp) -> Self {
         let (view, watched) = watch::channel(GroupView::default());
         let elected = raft.clone();
         let linked = links.clone();
         links.runtime().spawn(async move {
-            // Without elections, the group would not replace a lost leader.
+            // Restart the election task if it fails, because otherwise the group could not replace a lost leader.
             let hold = || Elections::new(elected.clone(), linked.clone(), view.clone()).run();
             supervisor::restarted("elections", hold).await;
         });
@@ -145,7 +146,7 @@ impl Group {
         &self.links
     }
 
-    /// Watches the leader and the members.
+    /// Subscribes to changes of the leader and the membership.
     pub(crate) fn watch(&self) -> watch::Receiver<GroupView> {
         self.view.clone()
     }

@@ -1,4 +1,4 @@
-//! The index of the ledger: where each transaction is, and which transactions wrote to a key.
+//! The ledger index, which records where each transaction is stored and which transactions wrote to each watched key.
 
 mod chunk_writes;
 mod encoding;
@@ -14,7 +14,8 @@ use ledger::{merkle::Tree, tables};
 pub(crate) use chunk_writes::{ChunkEntries, ChunkIndex, ChunkWrites, CompleteChunk, EntryTable, SigningTime};
 pub(crate) use encoding::encode;
 
-/// Name prefixes of further watched maps, one map per contract: events of clean rooms, questions to them, and policies that they set.
+/// Name prefixes of additional watched maps that exist once per contract. They hold clean room events, questions sent
+/// to clean rooms, and policies set by clean rooms.
 const WATCHED_PREFIXES: [&str; 4] = [
     "public:cgs.questions-",
     "public:events-",
@@ -22,33 +23,34 @@ const WATCHED_PREFIXES: [&str; 4] = [
     "public:scoped_events-",
 ];
 
-/// Index of the ledger, derived from the ledger files and never the other way round: entry locations, Merkle leaves,
-/// signatures and writes to watched keys.
+/// Index of entry locations, Merkle leaves, signatures and writes to watched keys. The index is always derived from the
+/// ledger files, never the reverse.
 ///
-/// It is organised by chunk. The entries of a complete chunk are moved to its index file, so that memory grows only with
-/// the writes to watched keys. After a start from a snapshot, the chunks before the snapshot are missing at first. They
-/// are inserted once they have been read and lead to the Merkle root of the snapshot.
+/// The index is organised by chunk. A complete chunk's entries are moved to its index file, so memory use grows only
+/// with writes to watched keys. When a node starts from a snapshot, the chunks before the snapshot are initially
+/// missing. They are inserted once they have been read and verified against the snapshot's Merkle root.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct HistoryIndex {
-    /// Merkle tree over all entries. Single leaves are kept from the last signature on.
+    /// Merkle tree over all entries. Individual leaves are retained only from the last signature onwards.
     tree: Tree,
     /// First transaction of each view.
     views: Vec<TxId>,
     last_signature: u64,
-    /// Ledger prefix that is not indexed (yet).
+    /// The ledger prefix before the startup snapshot, while it remains unindexed.
     unindexed: Option<UnindexedPrefix>,
     /// Complete chunks, in order.
     complete: Vec<CompleteChunk>,
-    /// Roots of the [blocks](crate::merkle_blocks) of leaves up to the last complete chunk that was moved to its file.
+    /// Roots of the leaf [blocks](crate::merkle_blocks), up to the last complete chunk whose entries were moved to an
+    /// index file.
     blocks: Vec<Digest>,
     /// The open chunk, if it has any entries.
     open: Option<ChunkIndex>,
 }
 
-/// Ledger prefix before a snapshot.
+/// The part of the ledger that precedes the startup snapshot and is not indexed.
 #[derive(Debug, Clone)]
 struct UnindexedPrefix {
-    /// Last transaction of the prefix.
+    /// Seqno of the last transaction in the prefix.
     last: u64,
     /// Merkle root over the prefix.
     root: Digest,
@@ -56,15 +58,15 @@ struct UnindexedPrefix {
     why: NotIndexed,
 }
 
-/// Entries of the chunk that contains a transaction.
+/// The entry table of the chunk that contains a given transaction.
 pub(crate) enum FoundEntries<'a> {
-    /// Those of the open chunk.
+    /// The open chunk's entries, which are in memory.
     Open(&'a ChunkEntries),
-    /// Those of a complete chunk, which may have to be read.
+    /// A complete chunk, whose entries may have to be read from its index file.
     Complete(&'a CompleteChunk),
 }
 
-/// Location and Merkle leaf of an entry.
+/// A ledger entry's location in its chunk file, and its Merkle leaf.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct EntryLocation {
     /// First seqno of the chunk.
@@ -74,8 +76,8 @@ pub(crate) struct EntryLocation {
 }
 
 impl HistoryIndex {
-    /// Starts an index after a snapshot, whose last transaction is a signature and the last leaf of `tree`. `views` has
-    /// the format of [`Self::view_history`].
+    /// Creates an index that starts after a snapshot. The snapshot's last transaction must be a signature and the last
+    /// leaf of `tree`. `views` uses the format of [`Self::view_history`].
     pub(crate) fn after_snapshot(views: Vec<TxId>, mut tree: Tree) -> Self {
         let last = tree.size() - 1;
         tree.forget(last);
@@ -94,12 +96,12 @@ impl HistoryIndex {
         }
     }
 
-    /// Returns last seqno and Merkle root of the prefix that is not indexed, if there is one.
+    /// Returns the last seqno and Merkle root of the unindexed prefix, if any.
     pub(crate) fn unindexed_prefix(&self) -> Option<(u64, Digest)> {
         self.unindexed.as_ref().map(|prefix| (prefix.last, prefix.root))
     }
 
-    /// Records how many transactions of the prefix have been read.
+    /// Records how many transactions of the unindexed prefix have been read.
     pub(crate) fn set_progress(&mut self, done: u64) {
         if let Some(prefix) = &mut self.unindexed {
             prefix.why = NotIndexed::Indexing(IndexProgress {
@@ -109,7 +111,7 @@ impl HistoryIndex {
         }
     }
 
-    /// Inserts the chunks of the prefix, whose root the caller has verified.
+    /// Inserts the chunks that precede the snapshot. The caller must have verified their Merkle root.
     pub(crate) fn insert_prefix(&mut self, chunks: Vec<CompleteChunk>, blocks: Vec<Digest>) {
         if self.unindexed.take().is_some() {
             self.complete.splice(0..0, chunks);
@@ -117,7 +119,7 @@ impl HistoryIndex {
         }
     }
 
-    /// Marks the prefix as unreadable.
+    /// Marks the unindexed prefix as unreadable.
     pub(crate) fn set_unreadable(&mut self, why: &str) {
         if let Some(prefix) = &mut self.unindexed {
             prefix.why = NotIndexed::Unreadable(why.into());
@@ -141,13 +143,14 @@ impl HistoryIndex {
         }
     }
 
-    /// Returns the first complete chunk that starts after a seqno.
+    /// Returns the first complete chunk that starts after `seqno`.
     pub(crate) fn complete_chunk_after(&self, seqno: u64) -> Option<CompleteChunk> {
         let at = self.complete.partition_point(|chunk| chunk.start() <= seqno);
         self.complete.get(at).cloned()
     }
 
-    /// Replaces a complete chunk after its entries were moved to the index file, and adds roots of blocks.
+    /// Replaces a complete chunk after its entries have been moved to the index file, and appends the new Merkle block
+    /// roots.
     pub(crate) fn set_stored(&mut self, stored: CompleteChunk, blocks: Vec<Digest>) {
         let at = self.complete.partition_point(|chunk| chunk.start() < stored.start());
         if let Some(chunk) = self
@@ -160,18 +163,18 @@ impl HistoryIndex {
         self.blocks.extend(blocks);
     }
 
-    /// Returns the roots of complete blocks of leaves, as far as they are known.
+    /// Returns the roots of the complete Merkle leaf blocks that are known so far.
     pub(crate) fn blocks(&self) -> Result<&[Digest], NotIndexed> {
         self.check_indexed(1)?;
         Ok(&self.blocks)
     }
 
-    /// Starts a new chunk with the next entry.
+    /// Closes the open chunk, so that the next entry starts a new chunk.
     pub(crate) fn start_chunk(&mut self) {
         self.complete.extend(self.open.take().map(CompleteChunk::from));
     }
 
-    /// Appends the next entry, which starts at `offset` of the open chunk.
+    /// Appends the next entry, which starts at byte `offset` in the open chunk file.
     pub(crate) fn append(&mut self, view: u64, offset: u64, leaf: Digest) {
         let seqno = self.last_seqno() + 1;
         if self.views.last().is_none_or(|last| last.view != view) {
@@ -197,22 +200,22 @@ impl HistoryIndex {
             .for_each(|index| index.record_write(map, key, seqno));
     }
 
-    /// Returns the last seqno.
     pub(crate) fn last_seqno(&self) -> u64 {
         self.tree.size() - 1
     }
 
-    /// Returns the Merkle tree over all entries. It can prove entries from the last signature on.
+    /// Returns the Merkle tree over all entries. The tree can produce proofs only for entries from the last signature
+    /// onwards.
     pub(crate) fn tree(&self) -> &Tree {
         &self.tree
     }
 
-    /// Returns the seqno of the last signature transaction; 0 if there is none.
+    /// Returns the seqno of the last signature transaction, or 0 if there is none.
     pub(crate) fn last_signature(&self) -> u64 {
         self.last_signature
     }
 
-    /// Returns the entries of the chunk that contains a transaction; `None` if there is no such transaction.
+    /// Returns the entries of the chunk that contains `seqno`, or `None` if there is no such transaction.
     pub(crate) fn entries_at(&self, seqno: u64) -> Result<Option<FoundEntries<'_>>, NotIndexed> {
         self.check_indexed(seqno)?;
         let at = self.complete.partition_point(|chunk| chunk.last < seqno);
@@ -223,7 +226,8 @@ impl HistoryIndex {
             .filter(|_| seqno > 0 && seqno <= self.last_seqno()))
     }
 
-    /// Returns the time of the signature that covers a transaction, in seconds since 1970; `None` if it is unknown.
+    /// Returns the Unix time, in seconds, of the signature that covers transaction `seqno`, or `None` if the time is
+    /// unknown.
     pub(crate) fn time_of(&self, seqno: u64) -> Result<Option<i64>, NotIndexed> {
         self.check_indexed(seqno)?;
         Ok(self
@@ -232,8 +236,8 @@ impl HistoryIndex {
             .and_then(SigningTime::seconds))
     }
 
-    /// Returns the seqnos of the transactions in the open chunk that a query selects, newest first, and the complete
-    /// chunks to search after it, in order.
+    /// Starts a search. Returns the matching seqnos in the open chunk, newest first, and the complete chunks that
+    /// remain to be searched, in ledger order.
     pub(crate) fn begin_search(&self, query: &TransactionQuery<'_>) -> (Vec<u64>, Vec<Arc<ChunkWrites>>) {
         let found = self
             .open
@@ -251,7 +255,7 @@ impl HistoryIndex {
         )
     }
 
-    /// Returns the view of a transaction.
+    /// Returns the view in which transaction `seqno` was ordered.
     pub(crate) fn view_of(&self, seqno: u64) -> Option<u64> {
         if seqno == 0 || seqno > self.last_seqno() {
             return None;
@@ -263,8 +267,8 @@ impl HistoryIndex {
         self.views.get(at).map(|first| first.view)
     }
 
-    /// Returns the first transaction of each view, starting with view 1. A view without transactions has the start of
-    /// the next one.
+    /// Returns the first transaction of each view, starting with view 1. A view without transactions takes the next
+    /// view's first seqno.
     pub(crate) fn view_history(&self) -> Vec<TxId> {
         let mut views = Vec::new();
         for first in &self.views {
@@ -275,8 +279,8 @@ impl HistoryIndex {
         views
     }
 
-    /// Returns the seqnos of writes to a watched key: up to the limit of the range, plus one more if the range has
-    /// more.
+    /// Returns the seqnos of the writes to a watched key within `range`. Returns up to `range.limit + 1` seqnos, so
+    /// that the caller can tell whether more exist.
     pub(crate) fn writes_to(&self, map: &str, key: &[u8], range: &HistoryRange) -> Result<Vec<u64>, NotIndexed> {
         let from = range.from.max(1);
         let to = range.to.min(self.last_seqno());
@@ -305,7 +309,7 @@ impl HistoryIndex {
         Ok(found)
     }
 
-    /// Fails if a transaction is not indexed.
+    /// Returns an error if `seqno` lies in the unindexed prefix.
     pub(crate) fn check_indexed(&self, seqno: u64) -> Result<(), NotIndexed> {
         match &self.unindexed {
             Some(prefix) if seqno <= prefix.last => Err(prefix.why.clone()),
@@ -313,7 +317,7 @@ impl HistoryIndex {
         }
     }
 
-    /// Iterates forwards over the writes of the chunks, from the chunk that contains `seqno`.
+    /// Iterates forwards over each chunk's writes, starting with the chunk that contains `seqno`.
     fn writes_from(&self, seqno: u64) -> impl Iterator<Item = &ChunkWrites> {
         let at = self.complete.partition_point(|chunk| chunk.last < seqno);
         let complete = self.complete.get(at..).unwrap_or_default();
@@ -323,7 +327,7 @@ impl HistoryIndex {
             .chain(self.open.as_ref().map(|index| &index.writes))
     }
 
-    /// Iterates backwards over the writes of the chunks, from the chunk that contains `to` to the one that contains
+    /// Iterates backwards over each chunk's writes, from the chunk that contains `to` to the chunk that contains
     /// `from`.
     fn writes_back(&self, from: u64, to: u64) -> impl Iterator<Item = &ChunkWrites> {
         let end = self.complete.partition_point(|chunk| chunk.start() <= to);
@@ -341,73 +345,72 @@ impl HistoryIndex {
 /// Query for transactions that write to watched maps, newest first.
 #[derive(Clone, Copy)]
 pub struct TransactionQuery<'a> {
-    /// Last seqno. It may lie beyond the last committed transaction.
+    /// Last seqno to include. May be greater than the last committed seqno.
     pub to: u64,
-    /// Earliest time, in seconds since 1970. Transactions without a known time are not since any.
+    /// Earliest signing time to include, in Unix seconds. If set, transactions with an unknown time are excluded.
     pub since: Option<i64>,
-    /// Maximum number of transactions on a page.
+    /// Maximum number of transactions per page.
     pub limit: usize,
-    /// Returns the selected keys of a map.
+    /// Callback that returns which keys to match in the given map.
     pub keys: &'a (dyn Fn(&str) -> Keys<'a> + Sync),
 }
 
 /// Query for committed writes to a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HistoryRange {
-    /// First seqno.
+    /// First seqno to include.
     pub from: u64,
-    /// Last seqno. It may lie beyond the last committed transaction.
+    /// Last seqno to include. May be greater than the last committed seqno.
     pub to: u64,
-    /// Maximum number of writes on a page.
+    /// Maximum number of writes per page.
     pub limit: usize,
-    /// Order of the writes.
     pub order: ScanOrder,
 }
 
-/// Direction in which a range is read.
+/// Direction in which a seqno range is scanned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ScanOrder {
-    /// From `from` upwards.
+    /// Ascending seqnos, starting at `from`.
     OldestFirst,
-    /// From `to` downwards.
+    /// Descending seqnos, starting at `to`.
     NewestFirst,
 }
 
-// Progress.
+// Indexing progress.
 
-/// Progress of indexing the ledger before the snapshot that the node started from.
+/// Progress of indexing the ledger entries that precede the node's startup snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct IndexProgress {
-    /// Transactions that have been read.
+    /// Number of transactions read so far.
     pub done: u64,
-    /// Transactions in total.
+    /// Total number of transactions to index.
     pub total: u64,
 }
 
 /// Coverage of the history index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct IndexStatus {
-    /// Transactions that are indexed.
+    /// Number of indexed transactions.
     pub indexed: u64,
-    /// Transactions before the snapshot that are not indexed.
+    /// Number of transactions before the snapshot that are not indexed.
     pub missing: u64,
-    /// Whether indexing them has failed, or a query has found a ledger file that cannot be read and still cannot.
+    /// Whether indexing the transactions before the snapshot has failed, or a query has hit a ledger file that is still
+    /// unreadable.
     pub unreadable: bool,
 }
 
 /// Reason why the transactions before a snapshot are not indexed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum NotIndexed {
-    /// Indexing is in progress.
     Indexing(IndexProgress),
-    /// A chunk file is unreadable, or does not lead to the Merkle root of the snapshot. The text names the file.
+    /// A chunk file is unreadable or does not match the snapshot's Merkle root. The message identifies the file.
     Unreadable(Arc<str>),
 }
 
 // Watched maps.
 
-/// Maps with an index of all writes by key. They must be public, so that chunk files can be indexed without ledger
-/// secrets.
+/// Maps whose writes are all indexed by key. These maps must be public, so that chunk files can be indexed without the
+/// ledger secrets.
 const WATCHED: [&str; 20] = [
     tables::MEMBERS_INFO,
     tables::PROPOSALS_INFO,
@@ -431,19 +434,19 @@ const WATCHED: [&str; 20] = [
     "public:user_proposals_info",
 ];
 
-/// Iterates over the writes to watched maps in a write set, by map and key.
+/// Iterates over the map name and key of each write to a watched map in `writes`.
 pub(crate) fn watched_keys(writes: &WriteSet) -> impl Iterator<Item = (&str, &Bytes)> {
     let watched = writes.maps().filter(|(map, _)| is_watched(map));
     watched.flat_map(|(map, writes)| writes.keys().map(move |key| (map, key)))
 }
 
-/// Returns whether earlier writes to a map can be queried.
+/// Returns whether the write history of `map` is indexed and can be queried.
 #[must_use]
 pub fn is_watched(map: &str) -> bool {
     WATCHED.contains(&map) || WATCHED_PREFIXES.iter().any(|prefix| map.starts_with(prefix))
 }
 
-/// Returns a digest of the set of watched maps. Index files written for another set are invalid.
+/// Returns a digest of the set of watched maps. Index files written for a different set are invalid.
 pub(crate) fn watched_maps() -> Digest {
     crypto::sha256(
         [WATCHED.join("\0"), WATCHED_PREFIXES.join("\0")]

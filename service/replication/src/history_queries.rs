@@ -1,4 +1,4 @@
-//! Historical queries: receipts, entries and earlier writes, read from the ledger files.
+//! Historical queries, which read receipts, entries and past writes from the ledger files.
 
 use std::{
     collections::BTreeSet,
@@ -32,25 +32,26 @@ use crate::{
     store::{ChunkFile, EntryReader},
 };
 
-/// Limit for the entries read for one page, in bytes. A page has at least one entry.
+/// Maximum number of entry bytes read for one page of results. A page always includes at least one entry.
 const MAX_PAGE_BYTES: usize = 8 << 20;
-/// Most transactions that are remembered because their file could not be read.
+/// Maximum number of unreadable transactions to track for later rechecking.
 const MAX_UNREADABLE: usize = 16;
 
-/// Reason why a historical query has no answer.
+/// Reason why a historical query failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum QueryError {
     /// The transaction is not committed.
     #[error("the transaction is {0:?}")]
     NotCommitted(Status),
-    /// The node started from a snapshot and is still indexing the ledger before it. Retry later.
+    /// The node started from a snapshot and is still indexing the ledger entries that precede the snapshot. Retry
+    /// later.
     #[error("the ledger is being indexed: {} of {} transactions", .0.done, .0.total)]
     Indexing(IndexProgress),
-    /// The ledger before the snapshot cannot be indexed; the text names the file.
+    /// The ledger before the snapshot cannot be indexed. The message identifies the file.
     #[error("{0}")]
     Unreadable(Arc<str>),
-    /// The ledger is unreadable, or was changed after it was written.
+    /// The ledger is unreadable, or was modified after it was written.
     #[error(transparent)]
     Ledger(#[from] LedgerError),
 }
@@ -73,23 +74,21 @@ impl From<NotIndexed> for QueryError {
 /// A committed write to a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HistoricalWrite {
-    /// Transaction id.
     pub tx_id: TxId,
-    /// Time of the transaction, as in [`HistoricalTransaction::time`].
+    /// The transaction's signing time, as in [`HistoricalTransaction::time`].
     pub time: Option<i64>,
-    /// The value; `None` for a removal.
+    /// The value written, or `None` if the key was removed.
     pub value: Option<Bytes>,
-    /// The ledger entry, with the other writes of the transaction.
+    /// The full ledger entry, which includes the transaction's other writes.
     pub entry: Bytes,
 }
 
-/// A committed transaction.
+/// A committed transaction read from the ledger files.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HistoricalTransaction {
-    /// Transaction id.
     pub tx_id: TxId,
-    /// Time of the signature that covers it, in seconds since 1970, by the clock of the node that was the leader; `None`
-    /// if it is unknown.
+    /// Timestamp of the signature that covers this transaction, in Unix seconds by the clock of the leader at the time.
+    /// `None` if unknown.
     pub time: Option<i64>,
     /// Writes to public maps.
     pub writes: WriteSet,
@@ -98,38 +97,39 @@ pub struct HistoricalTransaction {
 /// A page of transactions, newest first.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TransactionPage {
-    /// The transactions; empty only if the query selects none.
+    /// Empty only if no transaction matches the query.
     pub transactions: Vec<HistoricalTransaction>,
-    /// Seqno of the next selected transaction, with which the next page starts.
+    /// Seqno of the first matching transaction on the next page, if there is one.
     pub next: Option<u64>,
 }
 
-/// A page of writes, in the order of the query.
+/// A page of writes, in the order that the query requested.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HistoryPage {
-    /// The writes; empty only if the range has none.
+    /// Empty only if the queried range contains no writes.
     pub writes: Vec<HistoricalWrite>,
-    /// Seqno of the next write in the range, with which the next page starts.
+    /// Seqno of the first write on the next page, if there is one.
     pub next: Option<u64>,
 }
 
-/// Reads committed transactions from the ledger files. The host can modify these files, so each entry is compared with
-/// its leaf in the [`HistoryIndex`](crate::history_index::HistoryIndex).
+/// Reads committed transactions from the ledger files. The host can modify these files, so each entry is verified
+/// against its Merkle leaf in the [`HistoryIndex`](crate::history_index::HistoryIndex).
 pub(crate) struct HistoryReader {
     shared: Arc<ReplicaState>,
     reader: EntryReader,
     tables: EntryTables,
-    /// Transactions that could not be read from their file.
+    /// Seqnos of transactions that could not be read from their chunk files.
     unreadable: Mutex<BTreeSet<u64>>,
 }
 
-/// The chunk that a query has read last. Queries often read several entries of one chunk.
+/// Cache of the chunk that a query read most recently. Queries often read several entries from the same chunk.
 #[derive(Default)]
 struct LastChunk {
     file: Option<ChunkFile>,
-    /// Its entries, if it is complete.
+    /// The chunk's entry table, if the chunk is complete.
     entries: Option<Arc<ChunkEntries>>,
-    /// Number of bytes that were read from this chunk and those before it: the most memory that their entries hold.
+    /// Total bytes read from this chunk and the previously cached chunks. This is an upper bound on the memory held by
+    /// the returned entries.
     loaded: usize,
 }
 
@@ -143,7 +143,8 @@ impl HistoryReader {
         }
     }
 
-    /// Returns whether a transaction that could not be read earlier still cannot be read. Blocks on file I/O if there is one.
+    /// Returns whether any transaction that previously failed to read is still unreadable. Blocks on file I/O if there
+    /// are such transactions to recheck.
     pub(crate) fn is_damaged(&self) -> bool {
         let failed = lock(&self.unreadable).clone();
         let readable: Vec<u64> = failed.into_iter().filter(|seqno| self.entry(*seqno).is_ok()).collect();
@@ -152,7 +153,7 @@ impl HistoryReader {
         !unreadable.is_empty()
     }
 
-    /// Notes that a transaction could not be read from the chunk with this first seqno.
+    /// Records that transaction `seqno` could not be read from the chunk that starts at seqno `chunk`.
     fn note_unreadable(&self, chunk: u64, seqno: u64, why: &dyn fmt::Display) {
         let mut unreadable = lock(&self.unreadable);
         if unreadable.is_empty() {
@@ -167,17 +168,17 @@ impl HistoryReader {
         }
     }
 
-    /// Returns the state that the index belongs to.
+    /// Returns the replica state that holds the history index.
     pub(crate) fn shared(&self) -> &ReplicaState {
         &self.shared
     }
 
-    /// Returns the reader of the ledger files.
     pub(crate) fn reader(&self) -> &EntryReader {
         &self.reader
     }
 
-    /// Returns the receipt of a committed transaction: its Merkle path to the root in the next signature transaction.
+    /// Returns a committed transaction's receipt, which contains its Merkle path to the root in the next signature
+    /// transaction.
     pub(crate) fn receipt(&self, id: TxId) -> Result<Receipt, QueryError> {
         let mut chunk = LastChunk::default();
         let (signed, bytes) = self.covering_signature(id, &mut chunk)?;
@@ -197,8 +198,8 @@ impl HistoryReader {
         )?)
     }
 
-    /// Returns the receipt as a COSE message: the signature of the service with the Merkle path. For a signature
-    /// transaction it is the signature alone, as in CCF.
+    /// Returns a receipt as a COSE message, which combines the service's signature with the Merkle path. For a
+    /// signature transaction, the receipt is just the signature, as in CCF.
     pub(crate) fn cose_receipt(&self, id: TxId) -> Result<Vec<u8>, QueryError> {
         let mut chunk = LastChunk::default();
         let (signed, bytes) = self.covering_signature(id, &mut chunk)?;
@@ -211,7 +212,8 @@ impl HistoryReader {
         Ok(cose_receipt(&signature, &self.components(id, &mut chunk)?, &proof)?)
     }
 
-    /// Returns the signature transaction that covers a committed transaction, proven by the last signature.
+    /// Returns the signature transaction that covers a committed transaction, with a proof that links it to the latest
+    /// signature.
     pub(crate) fn continuity(&self, id: TxId) -> Result<Continuity, QueryError> {
         let mut chunk = LastChunk::default();
         let (covering, entry) = self.covering_signature(id, &mut chunk)?;
@@ -230,13 +232,12 @@ impl HistoryReader {
         Ok(Continuity::new(&entry, &proof, &signature)?)
     }
 
-    /// Returns the ledger entry of a committed transaction.
+    /// Returns a committed transaction's raw ledger entry.
     pub(crate) fn entry(&self, seqno: u64) -> Result<Vec<u8>, QueryError> {
         Ok(self.read(seqno, &mut LastChunk::default())?.into())
     }
 
-    /// Returns seqno and entry of the signature transaction that covers a transaction, which may be the transaction
-    /// itself.
+    /// Returns the seqno and ledger entry of the signature transaction that covers `id`, which may be `id` itself.
     fn covering_signature(&self, id: TxId, chunk: &mut LastChunk) -> Result<(u64, Bytes), QueryError> {
         let signed = self
             .signature_covering(id.seqno)?
@@ -265,13 +266,15 @@ impl HistoryReader {
         Ok(HistoryPage { writes, next: None })
     }
 
-    /// Returns the times of transactions. The commit thread needs the lock, too.
+    /// Returns the signing time of each transaction. The index lock is taken only once, because the commit thread also
+    /// needs it.
     fn times_of(&self, seqnos: &[u64]) -> Result<Vec<Option<i64>>, NotIndexed> {
         let history = self.shared.history();
         seqnos.iter().map(|seqno| history.time_of(*seqno)).collect()
     }
 
-    /// Reads the write of a committed transaction to a watched key, without its time. Watched maps are public.
+    /// Reads what transaction `seqno` wrote to a watched key, leaving the time unset. No decryption is needed, because
+    /// watched maps are public.
     fn write_to(
         &self,
         map: &str,
@@ -298,7 +301,8 @@ impl HistoryReader {
         })
     }
 
-    /// Returns committed transactions, in the given order, as far as they fit on a page: at least one.
+    /// Reads committed transactions in the given order until the page is full. The first transaction is always
+    /// included.
     pub(crate) fn transactions(&self, seqnos: &[u64]) -> Result<Vec<HistoricalTransaction>, QueryError> {
         let mut transactions = Vec::new();
         let mut read = 0;
@@ -314,7 +318,7 @@ impl HistoryReader {
         Ok(transactions)
     }
 
-    /// Returns a page of the transactions that a query selects, newest first.
+    /// Returns a page of the transactions that match `query`, newest first.
     pub(crate) fn search(&self, query: &TransactionQuery<'_>) -> Result<TransactionPage, QueryError> {
         let committed = self.shared.committed().state.tx_id().seqno;
         let query = TransactionQuery {
@@ -322,7 +326,7 @@ impl HistoryReader {
             limit: query.limit.max(1),
             ..*query
         };
-        // Complete chunks are searched without the lock, which the commit thread needs for each batch.
+        // Search complete chunks without holding the index lock, which the commit thread needs for every batch.
         let (mut found, chunks) = self.shared.history().begin_search(&query);
         for writes in chunks.iter().rev() {
             if found.len() > query.limit {
@@ -339,7 +343,7 @@ impl HistoryReader {
         Ok(TransactionPage { transactions, next })
     }
 
-    /// Reads the public writes of a committed transaction. Returns them with the length of the entry.
+    /// Reads a committed transaction's public writes, and returns them with the size of its ledger entry.
     fn transaction(&self, seqno: u64, chunk: &mut LastChunk) -> Result<(HistoricalTransaction, usize), QueryError> {
         let time = self.shared.history().time_of(seqno)?;
         let (bytes, (tx_id, writes)) = self.read_with(seqno, chunk, |bytes| {
@@ -351,8 +355,8 @@ impl HistoryReader {
         Ok((HistoricalTransaction { tx_id, time, writes }, bytes.len()))
     }
 
-    /// Returns the seqnos of committed writes to a watched key: up to the limit of the range, plus one more if the
-    /// range has more.
+    /// Returns the seqnos of the committed writes to a watched key within `range`. Returns up to `range.limit + 1`
+    /// seqnos, so that the caller can tell whether more exist.
     pub(crate) fn write_seqnos(&self, map: &str, key: &[u8], range: &HistoryRange) -> Result<Vec<u64>, NotIndexed> {
         let committed = self.shared.committed().state.tx_id().seqno;
         let range = HistoryRange {
@@ -363,13 +367,14 @@ impl HistoryReader {
         self.shared.history().writes_to(map, key, &range)
     }
 
-    /// Looks up something in the entries of the chunk that contains a transaction; `None` if there is no such
-    /// transaction. The index is unlocked before a file is read, because the commit thread updates it with each batch.
+    /// Applies `find` to the entry table of the chunk that contains `seqno`, or returns `None` if there is no such
+    /// transaction. The index lock is released before any file is read, because the commit thread updates the index for
+    /// every batch.
     pub(crate) fn look_up<T>(&self, seqno: u64, find: impl Fn(&ChunkEntries) -> T) -> Result<Option<T>, QueryError> {
         self.look_up_after(&mut None, seqno, find)
     }
 
-    /// As [`Self::look_up`]. `last` has the entries of the complete chunk that was asked for last.
+    /// Like [`Self::look_up`], but caches the entry table of the most recently used complete chunk in `last`.
     fn look_up_after<T>(
         &self,
         last: &mut Option<Arc<ChunkEntries>>,
@@ -393,7 +398,7 @@ impl HistoryReader {
         Ok(Some(find(last.insert(entries))))
     }
 
-    /// Returns the location of an entry.
+    /// Returns the chunk, file offset and Merkle leaf of entry `seqno`.
     pub(crate) fn locate(&self, seqno: u64) -> Result<EntryLocation, QueryError> {
         self.locate_after(&mut None, seqno)
     }
@@ -411,7 +416,7 @@ impl HistoryReader {
         Ok(location)
     }
 
-    /// Returns the first signature transaction at or after a seqno.
+    /// Returns the seqno of the first signature transaction at or after `seqno`.
     pub(crate) fn signature_covering(&self, seqno: u64) -> Result<Option<u64>, QueryError> {
         let mut from = seqno;
         while let Some((found, last)) =
@@ -431,7 +436,7 @@ impl HistoryReader {
         merkle_blocks::proof(blocks, |range| self.leaves(range), (seqno, size))
     }
 
-    /// Returns the Merkle leaves of a range of transactions. Leaf 0 belongs to none.
+    /// Returns the Merkle leaves for a range of seqnos. Leaf 0 is a placeholder that corresponds to no transaction.
     fn leaves(&self, range: Range<u64>) -> Result<Vec<Digest>, QueryError> {
         let mut leaves = if range.start == 0 { vec![[0; 32]] } else { Vec::new() };
         while let from = range.start + leaves.len() as u64
@@ -448,16 +453,17 @@ impl HistoryReader {
         Ok(leaves)
     }
 
-    /// Reads an entry.
+    /// Reads a ledger entry and verifies it against its Merkle leaf.
     fn read(&self, seqno: u64, chunk: &mut LastChunk) -> Result<Bytes, QueryError> {
-        // Callers that need the writes decode them from what was compared here.
+        // Skip the writes. Callers that need them decode the verified bytes afterwards.
         let (bytes, ()) = self.read_with(seqno, chunk, |bytes| {
             Ok((entry::visit(bytes, &mut |_, _, _| Ok(()))?, ()))
         })?;
         Ok(bytes)
     }
 
-    /// Reads an entry and compares it with its leaf. `decode` decodes it and takes something from it.
+    /// Reads a ledger entry and verifies it against its Merkle leaf. `decode` parses the entry and extracts the value
+    /// to return alongside the raw bytes.
     fn read_with<T>(
         &self,
         seqno: u64,
@@ -474,7 +480,7 @@ impl HistoryReader {
         Ok(found?)
     }
 
-    /// Reads an entry, and keeps its chunk file open for the next one.
+    /// Reads a ledger entry without verifying it, and leaves the chunk file open for the next read.
     fn read_unchecked(&self, location: EntryLocation, chunk: &mut LastChunk) -> Result<Bytes, LedgerError> {
         let mut open = match chunk.file.take().filter(|open| open.start() == location.chunk) {
             Some(open) => open,
@@ -498,7 +504,7 @@ impl HistoryReader {
     }
 }
 
-/// Checks that an entry has the leaf that the index knows.
+/// Checks that an entry's Merkle leaf matches the leaf stored in the index.
 fn check(entry: &Entry<'_>, location: EntryLocation, seqno: u64) -> Result<(), LedgerError> {
     let got = entry.leaf();
     if got == location.leaf {
@@ -511,7 +517,8 @@ fn check(entry: &Entry<'_>, location: EntryLocation, seqno: u64) -> Result<(), L
     })
 }
 
-/// Returns the value of a public single-value table; empty if the transaction does not write it.
+/// Returns the value that `entry` writes to a public single-value table, or an empty slice if it does not write to the
+/// table.
 fn value<'a>(entry: &'a Entry<'_>, table: &str) -> &'a [u8] {
     entry
         .public

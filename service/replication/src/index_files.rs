@@ -1,9 +1,10 @@
-//! Persistent index of complete chunks, so that a start from a snapshot need not read the ledger before it.
+//! Persistent index of complete chunks, so that a node starting from a snapshot does not have to read the ledger before
+//! that snapshot.
 //!
-//! Index files are derived data. They are encrypted and authenticated, and accepted only if together they lead to the
-//! Merkle root of the snapshot that the node started from; later, each by its digest. So they are not synced, and a file
-//! that is missing, torn, modified or from another ledger is rebuilt from its chunk file. The chunk files must then lead
-//! to that root themselves.
+//! Index files are derived data, stored encrypted and authenticated. At startup they are accepted only if they jointly
+//! reproduce the snapshot's Merkle root, and afterwards each file is verified by its digest. They therefore need no
+//! fsync. A file that is missing, torn, modified or from another ledger is rebuilt from its chunk file, in which case
+//! the chunk files themselves must reproduce the snapshot's root.
 
 mod indexer;
 
@@ -34,40 +35,39 @@ use crate::{
 };
 pub(crate) use indexer::{EntryTables, Indexer};
 
-/// Delay before an unreadable disk is tried again.
+/// Delay before retrying after a disk read error.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
-/// Version of the file format.
+/// Version of the index file format.
 const FILE_VERSION: u8 = 2;
 
-/// Location of the index files, and how they are written.
+/// Where and how index files are written.
 pub(crate) struct IndexOptions {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) directory: PathBuf,
-    /// Key from which the encryption key of the index files is derived.
+    /// Key from which the index files' encryption key is derived.
     pub(crate) mac_key: [u8; 32],
     pub(crate) background: Background,
 }
 
 /// Runs the [`Indexer`].
 pub(crate) enum IndexWorker {
-    /// On its own thread, which `wake` notifies of new work.
+    /// Runs the indexer on a dedicated thread, which is notified of new work through `wake`.
     Thread {
         wake: Mutex<Option<SyncSender<()>>>,
         stops: Arc<AtomicBool>,
         thread: Mutex<Option<JoinHandle<()>>>,
     },
-    /// On the thread that calls [`IndexWorker::wake`].
+    /// Runs the indexer on whichever thread calls [`IndexWorker::wake`].
     Inline(Mutex<Indexer>),
 }
 
 impl IndexWorker {
-    /// Starts the worker.
     pub(crate) fn start(indexer: Indexer, background: Background, shared: &Arc<ReplicaState>) -> Result<Self> {
         if background == Background::Inline {
             return Ok(Self::Inline(Mutex::new(indexer)));
         }
-        // A capacity of 1 suffices: the indexer finds all pending work by itself.
+        // A capacity of 1 is enough, because one wake-up makes the indexer process all pending work.
         let (wake, woken) = mpsc::sync_channel(1);
         let stops = Arc::new(AtomicBool::new(false));
         let shared = shared.clone();
@@ -82,7 +82,8 @@ impl IndexWorker {
                     Ok(())
                 });
                 if worked.is_err() {
-                    // Incomplete work must not be used. Entries that are not indexed stay in memory.
+                    // Stop indexing, because half-finished work must not be used. Entries that are not yet in index
+                    // files stay in memory.
                     tracing::error!("ledger indexing is suspended until this node restarts");
                     return;
                 }
@@ -120,13 +121,13 @@ impl ChunkListener for IndexWorker {
         };
         stops.store(true, Ordering::Relaxed);
         lock(wake).take();
-        // The panic hook has reported a panic of that thread.
+        // If the indexer thread panicked, the panic hook has already reported it.
         let _ = lock(thread).take().map(JoinHandle::join);
     }
 }
 
-/// Indexes a chunk file. With a `tree` over all entries before it, each signature in the chunk is verified against the
-/// Merkle root at its position.
+/// Builds the index of a chunk file. If `tree` is given, it must cover all preceding entries, and each signature in the
+/// chunk is verified against the Merkle root at its position.
 fn index_chunk(reader: &EntryReader, name: ChunkName, mut tree: Option<&mut Tree>) -> Result<ChunkIndex> {
     let failed = |seqno, why: LedgerError| ReplicationError::ledger(name, seqno, why);
     let mut chunk = reader.read_chunk(name)?;
@@ -173,20 +174,20 @@ fn index_entry(
     Ok(())
 }
 
-/// The index files, one for each complete chunk: `<first seqno>-<last seqno>`.
+/// The directory of index files, with one file per complete chunk, named `<first seqno>-<last seqno>`.
 ///
-/// A file is a version byte, then tag, nonce and ciphertext of AES-256-GCM under a key of this node. Version, both
-/// seqnos and the set of watched maps are additional authenticated data.
+/// Each file consists of a version byte followed by the AES-256-GCM tag, nonce and ciphertext, under a key specific to
+/// this node. The additional authenticated data covers the version, both seqnos and the set of watched maps.
 struct IndexFiles {
     disk: Arc<dyn Disk>,
     directory: PathBuf,
     key: AesKey,
-    /// Names of existing files, except those that are known to be outdated.
+    /// Names of the existing index files, excluding files known to be outdated.
     present: Mutex<BTreeSet<String>>,
 }
 
 impl IndexFiles {
-    /// Lists the existing files. An unreadable directory counts as empty.
+    /// Opens the index directory and lists its files. An unreadable directory is treated as empty.
     fn new(options: &IndexOptions) -> Result<Self> {
         let key = AesKey::from_bytes(crypto::hmac_sha256(&options.mac_key, b"cgs: key of the index files"));
         Ok(Self {
@@ -204,12 +205,12 @@ impl IndexFiles {
         })
     }
 
-    /// Returns whether the file of a chunk exists, valid or not.
+    /// Returns whether a chunk's index file exists, without checking that it is valid.
     fn has(&self, start: u64, last: u64) -> bool {
         lock(&self.present).contains(&file_name(start, last))
     }
 
-    /// Reads the index of a chunk; `None` if the file is missing or fails authentication.
+    /// Reads a chunk's index. Returns `None` if the file is missing or fails authentication.
     fn read(&self, start: u64, last: u64) -> Option<ChunkIndex> {
         if !self.has(start, last) {
             return None;
@@ -229,7 +230,7 @@ impl IndexFiles {
         ChunkIndex::from_bytes(start, &plain).filter(|index| index.last() == last)
     }
 
-    /// Writes or replaces the index file of a chunk. Errors are only logged, because the file can be rebuilt later.
+    /// Writes or replaces a chunk's index file. Errors are only logged, because the file can be rebuilt later.
     fn write(&self, entries: &ChunkEntries, writes: &ChunkWrites) {
         let name = file_name(entries.start(), entries.last());
         match self.try_write(&name, entries, writes) {
@@ -247,7 +248,7 @@ impl IndexFiles {
         Ok(self.replace(name, &bytes)?)
     }
 
-    /// Replaces the file without a sync: a file torn by a power loss is rebuilt.
+    /// Replaces an index file without syncing it. A file torn by a power loss is simply rebuilt.
     fn replace(&self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
         if !self.disk.exists(&self.directory)? {
             self.disk.create_dir(&self.directory)?;
@@ -259,7 +260,7 @@ impl IndexFiles {
         let written = self.disk.create_new(&temporary).and_then(|mut file| file.append(bytes));
         let renamed = written.and_then(|_| self.disk.rename(&temporary, &self.directory.join(name)));
         if renamed.is_err() {
-            // The first error is the one to report.
+            // Ignore a cleanup failure, so that the original error is reported.
             let _ = self.disk.remove(&temporary);
         }
         renamed
@@ -270,7 +271,7 @@ fn file_name(start: u64, last: u64) -> String {
     format!("{start}-{last}")
 }
 
-/// Returns the additional authenticated data of an index file.
+/// Returns the additional authenticated data for an index file.
 fn additional_data(start: u64, last: u64) -> Vec<u8> {
     [
         &[FILE_VERSION][..],

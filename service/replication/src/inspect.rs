@@ -1,4 +1,4 @@
-//! Reads messages between nodes, for tests that observe the network.
+//! Decodes node-to-node messages for tests that observe the network.
 
 use bytes::Bytes;
 use openraft::EntryPayload;
@@ -9,21 +9,21 @@ use crate::{
     types::Batch,
 };
 
-/// Kind of a message.
+/// Kind of a node-to-node message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MessageKind {
-    /// This number of log entries; none for a heartbeat.
+    /// An append request with this many log entries. Zero means a heartbeat.
     Append(usize),
-    /// A raft snapshot.
+    /// A Raft snapshot.
     Snapshot,
     /// A request for a ledger file.
     File,
-    /// Any other.
+    /// Any other message.
     Other,
 }
 
-/// Returns the kind of a message.
+/// Classifies an encoded message.
 #[must_use]
 pub fn kind_of(message: &Bytes) -> MessageKind {
     match message::decode::<NodeRequest>(message) {
@@ -52,7 +52,7 @@ pub fn kind_of(message: &Bytes) -> MessageKind {
     }
 }
 
-/// Returns the batches of transactions in a message, unless it is sent in parts.
+/// Returns the transaction batches in an append message. Multi-part messages yield no batches.
 #[must_use]
 pub fn batches_in(message: &Bytes) -> Vec<Batch> {
     let Ok((

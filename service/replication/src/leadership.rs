@@ -1,7 +1,7 @@
-//! Leadership of this node: one sequencer per term, and no sequencer in between.
+//! Runs one sequencer for each term in which this node is the leader, and no sequencer in between.
 //!
-//! A leader builds on transactions that it has ordered but not committed. When it loses leadership, this uncommitted
-//! state is discarded; its next term starts from the committed state, in a new view.
+//! A leader builds on transactions that it has ordered but not yet committed. When it loses leadership, it discards
+//! this uncommitted state. Its next term starts from the committed state, in a new view.
 
 use std::{
     future::Future,
@@ -29,30 +29,30 @@ use crate::{
 
 type Metrics = RaftMetrics<u64, BasicNode>;
 
-/// Runs a [`Sequencer`] during each term in which this node is the leader. In a group of one there is a single term per
+/// Runs a [`Sequencer`] during each term in which this node is the leader. A single-node group has one term per
 /// process.
 pub(crate) struct Leadership {
     pub(crate) raft: Raft<TypeConfig>,
     pub(crate) shared: Arc<ReplicaState>,
     pub(crate) retention: LogRetention,
     pub(crate) signer: Arc<Signer>,
-    /// Size of entries after which a chunk ends, in bytes.
+    /// Total entry size, in bytes, after which a chunk is closed.
     pub(crate) chunk_size: u64,
-    /// Decides when snapshots are due; `None` disables snapshots.
+    /// Decides when snapshots are due. `None` disables snapshots.
     pub(crate) snapshots: Option<SnapshotSchedule>,
     pub(crate) restart: Restart,
 }
 
-/// First task of the leader after a restart of the group.
+/// Records a group restart as a new leader's first transaction.
 #[derive(Clone)]
 pub(crate) struct Restart {
     pub(crate) links: GroupLinks,
-    /// `None` if the group never goes on from the disks of its nodes.
+    /// `None` if the group never resumes from its nodes' disks.
     pub(crate) recorder: Option<Arc<dyn RestartRecorder>>,
 }
 
 impl Restart {
-    /// Has `sequencer` record that the group has started again, if so.
+    /// Writes the restart record through `sequencer` if the group has resumed from disk.
     async fn record(&self, sequencer: &mut Sequencer<'_>, shared: &ReplicaState) -> Result<(), TermEnd> {
         let Some(recorder) = self.recorder.as_ref().filter(|_| self.links.is_in_doubt()) else {
             return Ok(());
@@ -65,8 +65,8 @@ impl Restart {
 }
 
 impl Leadership {
-    /// Orders transactions whenever this node is the leader, until a stop request. Signals `first_term` when the first
-    /// term starts.
+    /// Orders transactions whenever this node is the leader, until a stop request arrives. Signals `first_term` when
+    /// the first term starts.
     pub(crate) async fn run(
         mut self,
         mut requests: mpsc::Receiver<SequencerRequest>,
@@ -106,7 +106,7 @@ impl Leadership {
         Ok(())
     }
 
-    /// Creates a sequencer that continues the committed state.
+    /// Creates a sequencer that starts from the committed state.
     fn start_sequencer(&mut self, view: u64) -> Sequencer<'_> {
         let head = self.shared.committed().state.clone();
         let view = if failpoints::active(Failpoint::ViewReused) {
@@ -137,7 +137,8 @@ impl Leadership {
         sequencer.with_snapshots(self.snapshots.as_mut())
     }
 
-    /// Waits until this node is the leader of a term after `last_term`, and returns it; `None` after a stop request.
+    /// Waits until this node is the leader in a term later than `last_term`, and returns that term. Returns `None`
+    /// after a stop request.
     async fn wait_until_elected(
         &self,
         last_term: u64,
@@ -151,7 +152,8 @@ impl Leadership {
                 return Ok(Some(now.current_term));
             }
             self.retention.purge().await?;
-            // A new leader is about to order transactions, so they wait.
+            // A newly elected leader is about to order transactions, so leave requests queued instead of rejecting
+            // them.
             let is_leader = now.state == ServerState::Leader && now.current_term > last_term;
             tokio::select! {
                 biased;
@@ -162,15 +164,15 @@ impl Leadership {
     }
 }
 
-/// Returns whether the node is the leader and has applied all entries committed in earlier terms. This is the case once
-/// it has applied the first entry of its own term.
+/// Returns whether this node is the leader and has applied all entries committed in previous terms. This is the case
+/// once it has applied the first entry of its own term.
 fn has_caught_up(now: &Metrics) -> bool {
     let applied = now.last_applied.map(|applied| applied.leader_id.term);
     let has_applied = applied == Some(now.current_term) || failpoints::active(Failpoint::LeaderNotCaughtUp);
     now.state == ServerState::Leader && has_applied
 }
 
-/// Rejects a request because this node is not the leader. Returns whether to continue.
+/// Rejects a request because this node is not the leader. Returns whether the caller should keep running.
 fn reject(request: Option<SequencerRequest>) -> bool {
     match request {
         Some(SequencerRequest::Submit(submission)) => {
@@ -190,15 +192,17 @@ fn reject(request: Option<SequencerRequest>) -> bool {
     }
 }
 
-/// Drops all queued requests, which notifies their senders. Receives until the channel is empty: a sender that has
-/// reserved a slot but not yet sent would otherwise wait forever.
+/// Drops all queued requests, which notifies their senders. Keeps receiving until the channel is empty, because a
+/// sender that has reserved a slot but not yet sent would otherwise wait forever.
 async fn drain_requests(mut requests: mpsc::Receiver<SequencerRequest>) {
     requests.close();
     while requests.recv().await.is_some() {}
 }
 
-/// Runs `work` while this node is the leader in `term` and openraft is running. openraft also writes on its own when it
-/// purges the log, and stops if that fails. And a batch in flight may never complete after another node has taken over.
+/// Runs `work` for as long as this node is the leader in `term` and openraft is running.
+///
+/// `work` alone would not notice either change. openraft also writes independently when it purges the log, and stops if
+/// that write fails. An in-flight batch may also never complete after another node has taken over.
 async fn while_leading(
     raft: &Raft<TypeConfig>,
     term: u64,
@@ -225,21 +229,21 @@ async fn while_leading(
     }
 }
 
-/// Confirms with a quorum that this node is still the leader. One round of messages serves all callers that wait for the
-/// next one.
+/// Confirms with a quorum that this node is still the leader. All waiting callers share the next round of messages.
 #[derive(Default)]
 pub(crate) struct LeadershipCheck {
     /// Number of rounds that have started.
     started: AtomicU64,
-    /// The last completed round, and the term if it confirmed the leadership. Locked while a round runs.
+    /// The number of the last completed round, and the term if that round confirmed leadership. The lock is held while
+    /// a round runs.
     last: Mutex<(u64, Option<u64>)>,
 }
 
 impl LeadershipCheck {
-    /// Returns the term once a round that started after this call has confirmed the leadership.
+    /// Returns the current term once leadership has been confirmed by a round that started after this call.
     ///
     /// # Errors
-    /// [`SubmitError::NotLeader`], also if no quorum answers.
+    /// Returns [`SubmitError::NotLeader`] if this node is not the leader or no quorum responds.
     pub(crate) async fn confirm(&self, group: &Group) -> Result<u64, SubmitError> {
         if failpoints::active(Failpoint::ReadWithoutQuorum) {
             return Ok(group.raft().server_metrics().borrow().vote.leader_id.term);
@@ -249,12 +253,12 @@ impl LeadershipCheck {
             .ok_or(SubmitError::NotLeader)
     }
 
-    /// Returns the result of the first round that starts after this call.
+    /// Returns the result of the first confirmation round that starts after this call.
     async fn join<F: Future<Output = Option<u64>>>(&self, round: impl FnOnce() -> F) -> Option<u64> {
         let wanted = self.started.load(SeqCst) + 1;
         let mut last = self.last.lock().await;
         if last.0 < wanted {
-            // A caller that gives up leaves its round without a result, and the next one starts another.
+            // If this caller is cancelled, its round has no result, and the next caller starts a new round.
             let number = self.started.fetch_add(1, SeqCst) + 1;
             *last = (number, round().await);
         }
@@ -297,7 +301,7 @@ mod tests {
             let check = check.clone();
             let rounds = rounds.clone();
             callers.spawn(async move {
-                // The first one starts a round, and all others arrive while it runs.
+                // The first caller starts a round, and all the other callers arrive while that round is running.
                 sleep(Duration::from_millis(u64::from(caller > 0))).await;
                 let round = || async {
                     sleep(Duration::from_secs(1)).await;

@@ -1,6 +1,6 @@
-//! The commit path: takes transactions, and answers when they are signed, durable on a quorum and applied.
+//! The commit path. It accepts transactions, and responds once they are signed, durable on a quorum and applied.
 //!
-//! # From a transaction to its answer
+//! # From submission to response
 //!
 //! ```text
 //! submit ─► sequencer ─► sealer ─► openraft ─► segment log ─► state machine ─► chunk files, state, answers
@@ -8,60 +8,60 @@
 //!           seqnos       signature
 //! ```
 //!
-//! 1. A [`PendingTransaction`] is a read set, a write set and the encoded writes. [`Replica::submit`] queues it for the
-//!    *commit thread*, which runs all further steps in a single-threaded runtime.
-//! 2. The [`sequencer`] runs on the leader. It validates the read set against its *head*, the state after all ordered
-//!    transactions, committed or not. A conflict is returned to the caller with the head, to run again. Otherwise the
-//!    transaction gets the next seqno, and its writes are applied to the head.
+//! 1. A [`PendingTransaction`] consists of a read set, a write set and the encoded writes. [`Replica::submit`] queues
+//!    it for the *commit thread*, which runs all further steps on a single-threaded runtime.
+//! 2. The [`sequencer`] runs on the leader. It validates the read set against its *head*, which is the state after all
+//!    ordered transactions, whether committed or not. On a conflict, the caller receives the head and can rerun the
+//!    transaction. Otherwise the transaction is assigned the next seqno, and its writes are applied to the head.
 //! 3. The [`sealer`] encodes a batch of transactions as ledger entries, encrypts their private writes, appends them to
 //!    the Merkle tree, and ends the batch with a transaction that signs the root.
-//! 4. The batch is one entry of the raft log ([`log`]): one `fdatasync` for all of its transactions. The next batch
-//!    fills meanwhile (group commit).
+//! 4. The batch becomes a single Raft log entry ([`log`]), so all of its transactions share one `fdatasync`. The next
+//!    batch fills in the meantime (group commit).
 //! 5. Once the entry is committed, the [`state_machine`] appends it to the chunk file, publishes the new state, and
-//!    answers the callers.
+//!    responds to the callers.
 //!
-//! # Raft terms and CCF's names
+//! # Raft and CCF terminology
 //!
 //! | Raft | Ledger |
 //! |---|---|
-//! | term *t* | view *t* + 1; a leader orders transactions in its own view only |
-//! | log entry | a batch: consecutive transactions that end with a signature |
-//! | commit index | [`CommittedState`], always at a signature |
-//! | snapshot, log compaction | a [`checkpoint`]: complete, synced chunk files replace the raft log up to their end |
+//! | term *t* | view *t* + 1; a leader orders transactions only in its own view |
+//! | log entry | a batch of consecutive transactions that ends with a signature |
+//! | commit index | [`CommittedState`], which is always at a signature |
+//! | snapshot, log compaction | a [`checkpoint`], at which complete, synced chunk files replace the Raft log |
 //!
-//! A [`leadership`] lasts for one term. Losing it discards the head and every other uncommitted change, and fails the
-//! waiting requests with [`SubmitError::Unconfirmed`]. Followers apply the same batches and write the same chunk files,
-//! byte for byte. A single node is a group of one on the same path.
+//! A node's [`leadership`] lasts for one term. Losing it discards the head and every other uncommitted change, and
+//! fails pending requests with [`SubmitError::Unconfirmed`]. Followers apply the same batches and write byte-identical
+//! chunk files. A single node runs the same code as a group of one.
 //!
 //! # Restart
 //!
-//! [`open()`] verifies complete chunk files, then the raft log after them, and changes nothing. Optionally it begins
-//! with one of the [`snapshots`] of the state, which are unrelated to raft's. [`OpenedLedger::start`] then continues in
-//! a new view, under a new ledger secret. If the keys are lost, [`recover`] continues the ledger as a new service
-//! ([`recovery`]).
+//! [`open()`] verifies the complete chunk files and then the Raft log that follows them, without modifying anything. It
+//! can start from one of the state [`snapshots`], which are unrelated to Raft snapshots. [`OpenedLedger::start`] then
+//! continues in a new view, under a new ledger secret. If the keys are lost, [`recover`] continues the ledger as a new
+//! service ([`recovery`]).
 //!
-//! # Several nodes
+//! # Multiple nodes
 //!
-//! [`group`] carries the messages of openraft over a [`Transport`], holds elections, and changes the membership. A node
-//! stands for election only if a majority would vote for it, and a leader without a majority refuses transactions
+//! The [`group`] module carries openraft's messages over a [`Transport`], runs elections, and changes the membership. A
+//! node starts an election only if a majority would vote for it, and a leader without a majority rejects transactions
 //! ([`SubmitError::NoQuorum`]).
 //!
-//! A node that starts again continues from its disk ([`open_member`]). The host may have put that back, so it votes only
-//! after it has all that the others know of. If all nodes have started again, the next leader records that
-//! ([`RestartRecorder`]).
+//! A restarted node resumes from its disk ([`open_member`]). The host may have rolled that disk back, so the node votes
+//! only after catching up with everything that the other nodes know of. If all nodes have restarted, the next leader
+//! records the restart ([`RestartRecorder`]).
 //!
-//! # Nodes that join or are late
+//! # Joining and lagging nodes
 //!
-//! A joining node fetches the chunk files and the newest snapshot of the state from other nodes ([`fetch_ledger`]), and
-//! [`open_fetched`] verifies them. The leader then sends the rest from its raft log. If the log does not reach back far
-//! enough, it sends a raft snapshot, which names the chunk files to fetch first ([`catch_up`]). A rekey contains the
-//! next ledger secret for each trusted node ([`SecretOpener`]).
+//! A joining node fetches the chunk files and the latest state snapshot from other nodes ([`fetch_ledger`]), and
+//! [`open_fetched`] verifies them. The leader then sends the rest from its Raft log. If the log does not reach back far
+//! enough, the leader sends a Raft snapshot, which identifies the chunk files to fetch first ([`catch_up`]). A rekey
+//! transaction carries the next ledger secret for each trusted node ([`SecretOpener`]).
 //!
 //! # Reads
 //!
-//! [`Replica::committed`] returns an immutable state and never blocks. [`Replica::read_linearizable`] confirms
-//! leadership with a quorum first. [`history_queries`] answer with earlier values and receipts, located by the
-//! [`history_index`].
+//! [`Replica::committed`] returns an immutable state and never blocks. [`Replica::read_linearizable`] first confirms
+//! leadership with a quorum. The [`history_queries`] module returns past values and receipts, which it locates through
+//! the [`history_index`].
 
 mod background;
 mod catch_up;

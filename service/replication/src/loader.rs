@@ -1,4 +1,4 @@
-//! Loads and verifies the ledger on disk: complete chunk files, then the raft log after them.
+//! Loads and verifies the on-disk ledger, starting with the complete chunk files and continuing with the Raft log.
 
 mod parallel;
 
@@ -25,29 +25,29 @@ use crate::{
 };
 pub(crate) use parallel::{PreparedEntry, scan};
 
-/// Last applied raft log entry, and the membership at that entry.
+/// The last applied Raft log entry, and the membership as of that entry.
 pub(crate) type LogPosition = (Option<LogId<u64>>, StoredMembership<u64, BasicNode>);
 
-/// A ledger while it is being loaded.
+/// State of a ledger that is being loaded.
 pub(crate) struct LedgerLoader {
     pub(crate) store: LedgerStore,
     pub(crate) replay: Replay,
     /// Snapshot from which loading started.
     pub(crate) base: Option<BaseSnapshot>,
-    /// Size of the entries that were read, in bytes.
+    /// Total size of the entries read so far, in bytes.
     pub(crate) bytes: u64,
-    /// Last seqno of the checkpoint, and the Merkle root there once it has been reached.
+    /// The checkpoint's last seqno, and the Merkle root at that seqno once replay has reached it.
     checkpoint: (u64, Option<Digest>),
-    /// Complete chunk that was last compared with the raft log.
+    /// The complete chunk that was most recently compared with the Raft log.
     compared: Option<WholeChunk>,
-    /// End of a chunk whose last entry does not say so. Only a recovery explains this, so the next entry must be the
-    /// first one of a recovery.
+    /// File name and last seqno of a chunk whose last entry lacks the end-of-chunk flag. Only disaster recovery leaves
+    /// such a chunk, so the next entry must be the first entry of a recovery.
     unmarked_end: Option<(String, u64)>,
 }
 
 impl LedgerLoader {
-    /// Starts with the first transaction, or after a snapshot. `secrets` are in use; `candidates` were prepared for a
-    /// rekey that may not have been committed.
+    /// Creates a loader that starts at the first transaction, or after the snapshot `found`. `secrets` are the ledger
+    /// secrets in use. `candidates` are secrets prepared for a rekey that may not have been committed.
     pub(crate) fn new(
         store: LedgerStore,
         found: Option<LoadedSnapshot>,
@@ -75,14 +75,14 @@ impl LedgerLoader {
         })
     }
 
-    /// Remembers the Merkle root at the checkpoint.
+    /// Makes the loader capture the Merkle root when replay reaches the checkpoint.
     pub(crate) fn with_checkpoint(mut self, checkpoint: &CheckpointFile) -> Self {
         self.checkpoint.0 = checkpoint.get().map_or(0, |checkpoint| checkpoint.seqno);
         self.note_checkpoint();
         self
     }
 
-    /// Obtains the secrets of later rekeys from `opener`.
+    /// Makes the loader use `opener` to obtain the secrets of later rekeys.
     pub(crate) fn with_opener(self, opener: Option<Arc<dyn SecretOpener>>) -> Self {
         Self {
             replay: self.replay.with_opener(opener),
@@ -96,7 +96,7 @@ impl LedgerLoader {
         }
     }
 
-    /// Returns the Merkle root at the checkpoint, if the ledger was read from there on.
+    /// Returns the Merkle root at the checkpoint, if replay started at or passed through the checkpoint.
     pub(crate) fn checkpoint_root(&self) -> Option<Digest> {
         self.checkpoint.1
     }
@@ -138,7 +138,7 @@ impl LedgerLoader {
         })
     }
 
-    /// Replays the raft log after the complete chunk files.
+    /// Replays the Raft log entries that follow the complete chunk files.
     pub(crate) fn load_log(&mut self, log: &ScannedLog, checkpoint: &CheckpointFile) -> Result<LogPosition> {
         let (mut last, mut membership) = Self::committed_position(checkpoint);
         let complete = self.replay.last().seqno;
@@ -161,8 +161,8 @@ impl LedgerLoader {
         Ok((last, membership))
     }
 
-    /// Returns the position of the checkpoint, for a node whose raft log may end with entries that its group has not committed.
-    /// They are applied once a leader says so.
+    /// Returns the checkpoint's log position. A node whose Raft log may end with uncommitted entries starts here, and
+    /// applies the later entries only once a leader confirms that they are committed.
     pub(crate) fn committed_position(checkpoint: &CheckpointFile) -> LogPosition {
         let empty = || StoredMembership::new(None, Membership::default());
         let checkpoint = checkpoint.get();
@@ -170,7 +170,7 @@ impl LedgerLoader {
         (last, checkpoint.map_or_else(empty, |checkpoint| checkpoint.membership))
     }
 
-    /// Returns the state after the raft log, as far as it can be read with the present secrets.
+    /// Returns the state that results from replaying as much of the Raft log as the current secrets can decrypt.
     pub(crate) fn expected_state(&self, log: &ScannedLog) -> State {
         let mut replay = self.replay.clone().with_opener(None);
         for found in log.entries() {
@@ -192,7 +192,7 @@ impl LedgerLoader {
         replay.state
     }
 
-    /// Performs the checks that need the whole ledger.
+    /// Runs the checks that require the whole ledger to have been loaded.
     pub(crate) fn check_end(&mut self) -> Result {
         self.check_unmarked_end(0)?;
         let last = self.replay.last().seqno;
@@ -240,8 +240,8 @@ impl LedgerLoader {
         Ok(flags)
     }
 
-    /// Checks that the first transaction of a recovery follows the end of a chunk that is not marked as one. `flags` are
-    /// those of the next entry.
+    /// If the previous chunk ended without an end-of-chunk flag, checks that the next entry starts a recovery. `flags`
+    /// are the next entry's flags.
     fn check_unmarked_end(&mut self, flags: u8) -> Result {
         match self.unmarked_end.take() {
             Some((file, seqno)) if flags & entry::FLAG_CHUNK_BEFORE == 0 => Err(ReplicationError::ledger(
@@ -253,7 +253,7 @@ impl LedgerLoader {
         }
     }
 
-    /// Compares a batch with the complete chunk that contains the same transactions.
+    /// Compares a Raft log batch with the complete chunk that contains the same transactions.
     fn compare(&mut self, content: &BatchContent) -> Result {
         let first = content.first.seqno;
         if !self.compared.as_ref().is_some_and(|chunk| chunk.holds(first)) {
@@ -268,9 +268,9 @@ impl LedgerLoader {
     }
 }
 
-/// Checks the flags of an entry in a complete chunk, which are those that the [sealer](crate::sealer) writes. Flags are
-/// covered by the next signature but not by the GCM tag, so this is the only check for the last entry. A chunk that ends
-/// before a recovery is not marked, see [`LedgerLoader::unmarked_end`].
+/// Checks that an entry in a complete chunk has the flags that the [sealer](crate::sealer) would write. Flags are
+/// covered by the next signature but not by the GCM tag, so this is the only check on the last entry's flags. A chunk
+/// that ends just before a recovery has no end flag (see [`LedgerLoader::unmarked_end`]).
 fn check_flags(flags: u8, starts_chunk: bool, ends_chunk: bool) -> Result<(), LedgerError> {
     let starts_recovery = starts_chunk && flags == entry::FLAG_CHUNK_BEFORE;
     if flags == 0 || starts_recovery || (ends_chunk && flags == entry::FLAG_CHUNK_AFTER) {
@@ -290,8 +290,8 @@ fn unexpected_flags(expected: u8, got: u8) -> LedgerError {
     }
 }
 
-/// Checks that the chunk files start with the first transaction, and that one of them ends at the snapshot, because
-/// later reads start there.
+/// Checks that the chunk files start at the first transaction, and that a chunk ends exactly at the snapshot, because
+/// loading continues from there.
 fn check_chunks(store: &LedgerStore, base: &BaseSnapshot) -> Result {
     let missing = |missing| ReplicationError::Missing {
         place: store.directory().to_owned(),
@@ -314,7 +314,7 @@ fn holds(name: ChunkName, seqno: u64) -> bool {
     name.start <= seqno && name.end.is_some_and(|end| seqno <= end)
 }
 
-/// All entries of a complete chunk.
+/// A complete chunk with all of its entries loaded into memory.
 struct WholeChunk {
     name: ChunkName,
     entries: Vec<Vec<u8>>,
@@ -335,7 +335,7 @@ impl WholeChunk {
         holds(self.name, seqno)
     }
 
-    /// Compares the entries of a batch. A batch never extends beyond the end of a chunk.
+    /// Checks that a batch's entries match this chunk's entries. A batch never extends beyond the end of a chunk.
     fn compare(&self, content: &BatchContent) -> Result {
         for found in content.split() {
             let (seqno, bytes) = found?;

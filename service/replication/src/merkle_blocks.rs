@@ -1,17 +1,17 @@
-//! Proofs for any leaf of the Merkle tree over the whole ledger, without the tree above the leaves.
+//! Merkle proofs for any leaf in the ledger, without storing the tree's inner nodes.
 //!
-//! The roots of complete blocks of leaves are computed once and kept: 32 bytes for 4096 transactions. A proof then hashes
-//! at most three blocks.
+//! The root of each complete block of leaves is computed once and cached, which costs 32 bytes per 4096 transactions. A
+//! proof then requires hashing at most three blocks.
 
 use std::ops::Range;
 
 use crypto::{Digest, sha256_parts};
 use ledger::merkle::Step;
 
-/// Number of leaves in a block, a power of two.
+/// Number of leaves per block. Must be a power of two.
 const BLOCK: u64 = 4096;
 
-/// Computes the roots of complete blocks from all leaves, in order.
+/// Computes the Merkle root of each complete block as leaves are appended in order.
 pub(crate) struct BlockRoots {
     /// Leaves after the last complete block.
     rest: Vec<Digest>,
@@ -20,7 +20,7 @@ pub(crate) struct BlockRoots {
 }
 
 impl Default for BlockRoots {
-    /// Starts with leaf 0, which belongs to no transaction.
+    /// Starts with leaf 0, a placeholder that corresponds to no transaction.
     fn default() -> Self {
         Self {
             rest: vec![[0; 32]],
@@ -30,8 +30,8 @@ impl Default for BlockRoots {
 }
 
 impl BlockRoots {
-    /// Appends leaves, the first of which is `start`, and returns the roots of the blocks that they complete. Leaves that
-    /// do not continue the previous ones are ignored: there are no proofs then.
+    /// Appends leaves starting at index `start`, and returns the roots of the blocks that they complete. Leaves that do
+    /// not directly follow the previous leaves are ignored, in which case no proofs are available.
     pub(crate) fn append(&mut self, start: u64, leaves: &[Digest]) -> Vec<Digest> {
         if start != self.next {
             return Vec::new();
@@ -46,8 +46,8 @@ impl BlockRoots {
     }
 }
 
-/// Returns the path from leaf `index` to the root over the first `size` leaves. `blocks` has the roots of some complete
-/// blocks from the first one on, and `leaves` returns a range of leaves.
+/// Returns the Merkle path from leaf `index` to the root over the first `size` leaves. `blocks` holds the known roots
+/// of complete blocks, starting with the first block, and `leaves` fetches a range of leaves.
 pub(crate) fn proof<E>(
     mut blocks: Vec<Digest>,
     leaves: impl Fn(Range<u64>) -> Result<Vec<Digest>, E>,
@@ -63,12 +63,12 @@ pub(crate) fn proof<E>(
     Ok(steps)
 }
 
-/// Returns the root of the tree over `nodes`, and the path that leads to it from the node at `index`.
+/// Returns the Merkle root over `nodes`, and the path from the node at `index` to that root.
 fn prove(mut nodes: Vec<Digest>, index: u64) -> (Digest, Vec<Step>) {
     let mut at = usize::try_from(index).unwrap_or(usize::MAX);
     let mut steps = Vec::new();
     while nodes.len() > 1 {
-        // The last node of an odd number has no sibling, and moves up unchanged.
+        // If a level has an odd number of nodes, the last node has no sibling and moves up unchanged.
         let sibling = nodes.get(at ^ 1).copied();
         steps.extend(sibling.map(|sibling| {
             if at % 2 == 1 {
@@ -101,7 +101,7 @@ mod tests {
         (1..3 * BLOCK + 7).for_each(|seqno| tree.append(crypto::sha256(&seqno.to_le_bytes())));
         let leaves =
             |range: Range<u64>| Ok::<_, Infallible>(range.map(|index| *tree.leaf(index).unwrap()).collect::<Vec<_>>());
-        // The roots of the last blocks may be missing, or there may be some beyond the proven size.
+        // The known block roots may stop short of the proven size or extend beyond it.
         for known in [1, 1000, BLOCK, 2 * BLOCK + 5, 3 * BLOCK + 7] {
             let mut roots = BlockRoots::default();
             let mut blocks = Vec::new();

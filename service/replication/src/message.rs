@@ -1,11 +1,11 @@
-//! Messages between the nodes of a group.
+//! Wire format of messages between the nodes in a group.
 //!
-//! | bytes | field |
+//! | Bytes | Field |
 //! |---|---|
 //! | 1 | version |
-//! | 4 | length of the head, little-endian |
-//! | n | head, JSON: a [`NodeRequest`] or a [`Response`] |
-//! | … | body, whose format depends on the head |
+//! | 4 | header length, little-endian |
+//! | n | JSON header, either a [`NodeRequest`] or a [`Response`] |
+//! | … | body, whose format depends on the header |
 
 use std::{future::Future, pin::Pin};
 
@@ -23,132 +23,134 @@ use crate::{
 
 const VERSION: u8 = 1;
 
-/// Maximum size of a head, in bytes.
+/// Maximum size of a message header, in bytes.
 const MAX_HEAD: usize = 64 << 10;
 
-/// Maximum size of a message between nodes, in bytes. Larger contents are sent in parts.
+/// Maximum size of a node-to-node message, in bytes. Larger payloads are sent in parts.
 pub const MAX_MESSAGE: usize = 2 << 20;
 
-/// Head of a message to another node.
+/// Header of a request to another node.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct NodeRequest {
     /// Raft ID of the sender.
     pub(crate) from: u64,
-    /// Term of the sender if it is the leader and a majority answers it.
+    /// The sender's term, if the sender is the leader and is hearing from a majority.
     pub(crate) leads: Option<u64>,
     pub(crate) message: Message,
 }
 
-/// Content of a message.
+/// The kind of request, with its parameters.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Message {
     Raft(RaftMessage),
     Election(ElectionMessage),
-    /// Asks for ledger files.
+    /// A request for ledger files.
     File(FileRequest),
-    /// A part of a message that is too large to be sent at once. The body is the part.
+    /// One part of a message that is too large to send whole. The body contains the part's bytes.
     Part(Part),
 }
 
-/// A message of the raft protocol.
+/// A Raft protocol message.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum RaftMessage {
-    /// Appends log entries, which are the body.
+    /// Appends the log entries in the message body.
     Append {
         vote: Vote,
         prev: Option<LogId>,
         committed: Option<LogId>,
     },
     Vote(VoteRequest<u64>),
-    /// Installs a snapshot, which is the body.
+    /// Installs the snapshot in the message body.
     Snapshot {
         vote: Vote,
         meta: SnapshotMeta<u64, BasicNode>,
     },
 }
 
-/// A message about elections, which openraft does not have.
+/// An election message that extends openraft's protocol.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum ElectionMessage {
-    /// Asks for a sign of life, and whether the receiver has voted in no later term.
+    /// A liveness check, which also asks the receiver to confirm that it has not voted in a term later than `term`.
     Ping { term: u64 },
-    /// Asks whether the receiver would vote for the sender, whose log ends with this entry.
+    /// A pre-vote, which asks whether the receiver would vote for the sender, whose log ends at `last`.
     Poll {
         last: Option<LogId>,
         /// Whether the sender understands [`Response::InDoubt`].
         #[serde(default)]
         knows_doubt: bool,
     },
-    /// Asks the receiver to become the leader after this term.
+    /// Asks the receiver to succeed the leader of `term`.
     Stand { term: u64 },
-    /// Asks whether there is a leader without the node with this raft ID, which has started again.
+    /// Asks whether the group has a leader that does not depend on the restarted node whose Raft ID is `node`.
     Return { node: u64 },
 }
 
-/// Position of a part in a large message.
+/// Position of one part within a multi-part message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Part {
-    /// Number that the sender has given the large message.
+    /// Sequence number that the sender assigned to the whole message.
     pub(crate) number: u64,
     pub(crate) offset: usize,
-    /// Size of the large message in bytes.
+    /// Size of the whole message in bytes.
     pub(crate) total: usize,
 }
 
-/// Head of a response.
+/// Header of a response.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Response {
     Append(AppendEntriesResponse<u64>),
     Vote(VoteResponse<u64>),
     Snapshot(SnapshotResponse<u64>),
-    /// Number of bytes of a large message that have arrived.
+    /// Number of bytes of a multi-part message received so far.
     Received(usize),
-    /// The answer to a question about elections.
+    /// The yes-or-no response to an [`ElectionMessage`].
     Election(bool),
-    /// The receiver would vote for the sender, and has gone on from its disk: it may have forgotten an earlier vote.
+    /// The polled node would vote for the candidate, but has resumed from its disk and may have forgotten a previous
+    /// vote.
     InDoubt,
-    /// The answer to a node that has started again.
+    /// The response to a restarted node's query.
     Standing(Standing),
-    /// Ledger files. The body is the piece of one.
+    /// The response to a file request. The body contains the requested part of the file.
     File(FileResponse),
 }
 
-// Content of these messages.
+// Message payloads.
 
-/// The answer to a node that has started again.
+/// A node's role and log position, as reported to a peer that has restarted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Standing {
-    /// Role of the answering node.
+    /// The responding node's role.
     pub(crate) role: StandingRole,
-    /// The end of its log.
+    /// The last entry in the responding node's log.
     pub(crate) last: Option<LogId>,
-    /// The last entry that the asking node has confirmed to this leader.
+    /// The last entry that the restarted node acknowledged to the responding leader.
     pub(crate) confirmed: Option<LogId>,
-    /// The end of what the answering node knows as committed. Earlier releases do not say it.
+    /// The latest position that the responding node knows to be committed. Older cgs versions omit this field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) committed: Option<CommittedEnd>,
 }
 
-/// The end of what a node knows as committed.
+/// The latest position that a node knows to be committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CommittedEnd {
-    /// The last entry of the raft log.
+    /// The last committed Raft log entry.
     pub(crate) entry: LogId,
-    /// View of the last transaction.
+    /// View of the last committed transaction.
     pub(crate) view: u64,
-    /// Seqno of the last transaction.
+    /// Seqno of the last committed transaction.
     pub(crate) seqno: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum StandingRole {
-    /// It leads, and a majority follows it without the asking node, or every majority needs it.
+    /// The node is the leader, and either a majority follows it without the restarted node, or every majority includes
+    /// it.
     Leads,
-    /// It votes.
+    /// The node is a voter.
     Votes,
-    /// It receives the log, and does not vote.
+    /// The node receives the log but does not vote.
     Learns,
-    /// It has started again itself, and asks.
+    /// The node has also restarted and is still querying its peers.
     Asks,
 }
 
@@ -156,38 +158,37 @@ pub(crate) enum StandingRole {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum FileRequest {
-    /// The files that can be fetched.
+    /// Asks which files can be fetched.
     Overview,
-    /// Entries of a complete chunk.
+    /// Asks for entries from a complete chunk.
     Chunk(ChunkPosition),
-    /// A part of a snapshot file.
+    /// Asks for part of a snapshot file.
     Snapshot { name: String, offset: u64 },
 }
 
-/// The files that a node offers.
+/// The ledger files that a node can serve.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Overview {
-    /// Last seqno in the complete chunks; 0 if there is none.
+    /// Last seqno in the complete chunks, or 0 if there are none.
     pub(crate) last: u64,
-    /// Newest snapshot whose evidence is in them.
+    /// Name of the latest snapshot whose evidence is in the complete chunks.
     pub(crate) snapshot: Option<String>,
 }
 
-/// A response, whose piece follows in the body of the message.
+/// Response to a [`FileRequest`]. Any file data follows in the message body.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum FileResponse {
     /// The files that can be fetched.
     Overview(Overview),
-    /// A piece of a complete chunk, whose last seqno is `last` and whose entries end at offset `end`.
+    /// Part of a complete chunk. `last` is the chunk's last seqno, and `end` is the offset at which its entries end.
     Chunk { last: u64, end: u64 },
-    /// A piece of a snapshot file of this size.
+    /// Part of a snapshot file whose total size is `size`.
     Snapshot { size: u64 },
     /// The file does not exist on this node, or cannot be read.
     Unavailable,
 }
 
-/// Encodes a message.
 pub(crate) fn encode(head: &impl Serialize, body: &[u8]) -> Result<Bytes, MessageError> {
     let head = serde_json::to_vec(head).map_err(invalid)?;
     let length = u32::try_from(head.len())
@@ -202,7 +203,7 @@ pub(crate) fn encode(head: &impl Serialize, body: &[u8]) -> Result<Bytes, Messag
     Ok(bytes.freeze())
 }
 
-/// Decodes a message. The body shares its bytes.
+/// Splits a message into its decoded header and its body. The body is not copied.
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &Bytes) -> Result<(T, Bytes), MessageError> {
     let (version, rest) = bytes.split_first().ok_or_else(|| invalid("the message is empty"))?;
     if *version != VERSION {
@@ -221,34 +222,34 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &Bytes) -> Result<(T, Bytes), M
     Ok((serde_json::from_slice(head).map_err(invalid)?, bytes.slice_ref(body)))
 }
 
-/// Creates the error for a message that cannot be read.
+/// Creates the error for a malformed message.
 pub(crate) fn invalid(why: impl ToString) -> MessageError {
     MessageError::Invalid(why.to_string())
 }
 
-// The transport that the node provides.
+// The transport interface, which the node implements.
 
-/// Response to a message, or the reason why there is none.
+/// A future that resolves to a peer's response, or to the reason why none arrived.
 pub type Sending = Pin<Box<dyn Future<Output = Result<Bytes, Unreachable>> + Send>>;
 
-/// Carries messages to other nodes and authenticates both sides. The content of a message is opaque to it.
+/// Carries opaque messages to other nodes, with mutual authentication.
 ///
-/// Messages and responses may be lost, delayed, repeated and reordered. A dropped future may have delivered its message.
+/// Messages and responses may be lost, delayed, duplicated or reordered. A message may have been delivered even if its
+/// future was dropped.
 pub trait Transport: Send + Sync + 'static {
-    /// Sends a message of at most [`MAX_MESSAGE`] bytes to the node with this ID, and returns its response.
+    /// Sends a message of at most [`MAX_MESSAGE`] bytes to the node with ID `node`, and returns the response.
     fn send(&self, node: String, message: Bytes) -> Sending;
 }
 
-/// A node did not answer. The message may have arrived.
+/// A node did not respond. The message may still have been delivered.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct Unreachable {
-    /// The cause, for the log.
+    /// The cause, for logging.
     pub reason: String,
 }
 
 impl Unreachable {
-    /// Creates the error.
     pub fn new(reason: impl ToString) -> Self {
         Self {
             reason: reason.to_string(),
@@ -256,14 +257,14 @@ impl Unreachable {
     }
 }
 
-/// Reason why a message of another node has no response.
+/// Reason why a peer's message could not be handled.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MessageError {
-    /// The message cannot be read.
+    /// The message is malformed.
     #[error("invalid node-to-node message: {0}")]
     Invalid(String),
-    /// This node first has to do something else. The sender tries again.
+    /// This node is not ready to handle the message yet. The sender will retry.
     #[error("{0}")]
     NotReady(String),
     /// This node is stopping.
@@ -277,7 +278,7 @@ impl From<MessageError> for Unreachable {
     }
 }
 
-/// Transport of a group that always has one node.
+/// Placeholder transport for a group that only ever has one node.
 pub(crate) struct NoTransport;
 
 impl Transport for NoTransport {

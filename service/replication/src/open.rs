@@ -1,4 +1,4 @@
-//! Loads and verifies the ledger of a node, and starts the node.
+//! Loads and verifies a node's ledger, and starts the replica.
 
 use std::{path::Path, sync::Arc};
 
@@ -20,7 +20,7 @@ use crate::{
     snapshots::{self, LoadedSnapshot},
 };
 
-/// A ledger that was loaded and verified, but not changed.
+/// A ledger that has been loaded and verified but not yet modified.
 pub struct OpenedLedger {
     options: Options,
     log: ScannedLog,
@@ -28,28 +28,29 @@ pub struct OpenedLedger {
     loader: LedgerLoader,
     last_applied: Option<LogId<u64>>,
     membership: StoredMembership<u64, BasicNode>,
-    /// The last membership in the raft log, committed or not.
+    /// The latest membership in the Raft log, whether committed or not.
     effective: StoredMembership<u64, BasicNode>,
-    /// Whether the files come from other nodes, and the raft log continues there.
+    /// Whether the ledger files were fetched from other nodes, in which case those nodes hold the Raft log that
+    /// follows.
     is_fetched: bool,
-    /// Keys that an earlier process has prepared for a rekey, which the raft log may have.
+    /// Candidate secrets that a previous process prepared for a rekey. The rekey itself may be in the Raft log.
     candidates: Vec<AesKey>,
-    /// The state after the raft log, as far as it can be read. Its end may not be committed.
+    /// The state after replaying as much of the Raft log as can be read. The latest transactions may be uncommitted.
     expected: State,
 }
 
-/// Loads and verifies the ledger: complete chunk files, then the raft log after them. Where both contain the same
-/// transactions, they must be equal.
+/// Loads and verifies the ledger, starting with the complete chunk files and continuing with the Raft log. Transactions
+/// that appear in both must be identical.
 ///
-/// `secrets` are all known ledger secrets with the seqnos from which they apply. `candidates` are keys that were
-/// prepared for a rekey; such a key counts only if the ledger contains the record that introduces it
+/// `secrets` are all known ledger secrets, with the seqnos from which they apply. `candidates` are keys that were
+/// prepared for a rekey. A candidate is used only if the ledger contains the record that introduces it
 /// ([`LedgerSecrets::apply_record`]).
 ///
-/// Existing files are not changed before [`OpenedLedger::start`]. For a new ledger, the directories and the first
-/// segment of the raft log are created.
+/// Existing files are not modified until [`OpenedLedger::start`] is called. For a new ledger, this function creates the
+/// directories and the first Raft log segment.
 ///
 /// # Errors
-/// The ledger is damaged, incomplete or modified; the text names the file and the remedy.
+/// Fails if the ledger is damaged, incomplete or modified. The error message gives the file and the remedy.
 pub fn open(options: Options, secrets: &LedgerSecrets, candidates: &[AesKey]) -> Result<OpenedLedger> {
     let checkpoint = options.open_checkpoint()?;
     let store = options.open_store(secrets)?;
@@ -81,12 +82,12 @@ pub fn open(options: Options, secrets: &LedgerSecrets, candidates: &[AesKey]) ->
     ))
 }
 
-/// Loads and verifies the ledger of a node that is a member of a group with other voters: the complete chunk files. The raft
-/// log after them may end with transactions that the group has not committed, so it is applied once there is a leader.
-/// `secrets`, `candidates` and `opener` are as for [`open`] and [`open_fetched`].
+/// Loads and verifies the complete chunk files of a node whose group has other voters. The Raft log may end with
+/// uncommitted transactions, so it is applied only once there is a leader. See [`open`] and [`open_fetched`] for
+/// `secrets`, `candidates` and `opener`.
 ///
 /// # Errors
-/// As [`open`].
+/// Fails in the same cases as [`open`].
 pub fn open_member(
     options: Options,
     secrets: &LedgerSecrets,
@@ -122,7 +123,7 @@ pub fn open_member(
     })
 }
 
-/// Returns the last membership in a raft log.
+/// Returns the latest membership in the Raft log.
 fn last_membership(log: &ScannedLog) -> Option<StoredMembership<u64, BasicNode>> {
     let found = log.entries().filter_map(|entry| match &entry.payload {
         EntryPayload::Membership(membership) => Some(StoredMembership::new(Some(entry.log_id), membership.clone())),
@@ -131,21 +132,23 @@ fn last_membership(log: &ScannedLog) -> Option<StoredMembership<u64, BasicNode>>
     found.last()
 }
 
-/// How the raft log of a node names it.
+/// A node's place in its group, according to its own Raft log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MemberRole {
-    /// The log does not name it: it is no member yet, or nobody has joined its service.
+    /// The log does not list this node, either because it is not a member yet or because no other node has joined its
+    /// service.
     Alone,
-    /// All others were removed.
+    /// All other members have been removed.
     Last,
-    /// There are others. They may vote even if this log does not say so: the disk may have been put back.
+    /// The group has other members. They may be voters even if the log says otherwise, because the disk may have been
+    /// rolled back.
     OneOfSeveral,
 }
 
-/// Reads from the raft log whether the node with this ID belongs to a group of several nodes. Reads no ledger file.
+/// Determines from the Raft log whether node `node_id` belongs to a multi-node group. Does not read any ledger files.
 ///
 /// # Errors
-/// The raft log or the checkpoint is damaged, or the disk fails.
+/// Fails if the Raft log or the checkpoint is damaged, or on a disk error.
 pub fn member_role(options: &Options, node_id: &str) -> Result<MemberRole> {
     let checkpoint = options.open_checkpoint()?;
     let log = options.read_log()?;
@@ -160,13 +163,14 @@ pub fn member_role(options: &Options, node_id: &str) -> Result<MemberRole> {
     })
 }
 
-/// Loads and verifies a ledger that [`fetch_ledger`](crate::fetch_ledger) has fetched, for a node that joins the service
-/// with this certificate. `secrets` are all ledger secrets of committed rekeys; `opener` obtains those of later ones.
+/// Loads and verifies a ledger downloaded by [`fetch_ledger`](crate::fetch_ledger), for a node that is joining the
+/// service identified by the certificate `service`. `secrets` are the ledger secrets of all committed rekeys, and
+/// `opener` obtains the secrets of later rekeys.
 ///
-/// The ledger continues with the raft log of the leader, which this node receives once it is a member.
+/// Once this node is a member, it receives the rest of the ledger from the leader's Raft log.
 ///
 /// # Errors
-/// The directories belong to an earlier node; the ledger is damaged, modified, or that of another service.
+/// Fails if the directories belong to a previous node, or if the ledger is damaged, modified or from another service.
 pub fn open_fetched(
     options: Options,
     secrets: &LedgerSecrets,
@@ -180,7 +184,7 @@ pub fn open_fetched(
             directory: options.state_directory,
         });
     }
-    // The start that created it ended before this node was a member.
+    // Any existing log is left over from a startup that stopped before this node became a member.
     SegmentLog::remove(&*options.disk, &options.log_directory())?;
     let store = options.open_store(secrets)?;
     let found = readable_snapshot(&options, secrets, &[])?;
@@ -196,7 +200,8 @@ pub fn open_fetched(
     ))
 }
 
-/// Loads the newest snapshot; `None` if it was written after a rekey whose secret this node finds in the ledger.
+/// Loads the latest snapshot. Returns `None` if the snapshot was written after a rekey whose secret this node can only
+/// obtain by replaying the ledger.
 fn readable_snapshot(
     options: &Options,
     secrets: &LedgerSecrets,
@@ -212,8 +217,8 @@ fn readable_snapshot(
     }
 }
 
-/// Reads the raft log, or creates it for a new ledger. It is created before the first ledger secret and the first chunk
-/// file, and contains all transactions after the last complete chunk.
+/// Reads the Raft log, or creates it for a new ledger. The log is created before the first ledger secret and the first
+/// chunk file, and contains every transaction after the last complete chunk.
 fn read_log(options: &Options, is_new: bool) -> Result<ScannedLog> {
     let directory = options.log_directory();
     let found = options.read_log()?;
@@ -222,8 +227,8 @@ fn read_log(options: &Options, is_new: bool) -> Result<ScannedLog> {
     }
     ensure_directories(options)?;
     if let Some(found) = found {
-        // A start that was killed may have created the log without syncing its name. The first ledger secret is stored
-        // next.
+        // A killed process may have created the log without syncing the directory. Sync it now, because the first
+        // ledger secret is stored next.
         options.disk.sync_dir(&directory, "names in a reopened directory")?;
         return Ok(found);
     }
@@ -239,7 +244,7 @@ fn no_log(directory: &Path) -> ReplicationError {
 }
 
 impl OpenedLedger {
-    /// Creates the ledger of a node that has applied its whole raft log, up to `position`.
+    /// Builds the opened ledger for a node that has applied its entire Raft log, up to the given log position.
     fn with_whole_log(
         options: Options,
         log: ScannedLog,
@@ -268,28 +273,27 @@ impl OpenedLedger {
         self.loader.replay.committed()
     }
 
-    /// Returns the committed state.
     #[must_use]
     pub fn state(&self) -> &State {
         &self.loader.replay.state
     }
 
-    /// Returns the state to which the raft log leads. For a member of a group, its end may not be committed: use it to find the
-    /// other nodes.
+    /// Returns the state after replaying the whole Raft log. In a multi-node group the latest transactions may be
+    /// uncommitted, so use this state only to find the other nodes.
     #[must_use]
     pub fn expected_state(&self) -> &State {
         &self.expected
     }
 
-    /// Returns the last transaction; `0.0` for an empty ledger.
+    /// Returns the last transaction's ID, or `0.0` for an empty ledger.
     #[must_use]
     pub fn last(&self) -> TxId {
         self.loader.replay.last()
     }
 
-    /// Returns the ledger secrets in use: the given ones, without any that no entry uses, and the candidates that a
-    /// rekey introduced. For a ledger that was fetched, the given ones may apply to later transactions, and are all
-    /// included.
+    /// Returns the ledger secrets in use. These are the supplied secrets that some entry uses, plus any candidates that
+    /// a rekey introduced. For a fetched ledger, all supplied secrets are included, because they may apply to later
+    /// transactions.
     #[must_use]
     pub fn secrets(&self) -> LedgerSecrets {
         if self.is_fetched {
@@ -305,25 +309,26 @@ impl OpenedLedger {
         self.loader.base.as_ref().map(|base| base.name)
     }
 
-    /// Returns the torn frame that a crash left at the end of the raft log. [`OpenedLedger::start`] removes it.
+    /// Returns the torn frame that a crash left at the end of the Raft log, if any. [`OpenedLedger::start`] removes the
+    /// frame.
     #[must_use]
     pub fn torn_frame(&self) -> Option<&TornFrame> {
         self.log.torn_frame()
     }
 
-    /// Checks that the node with this ID may resume from the ledger, as [`Self::start_in_group`] does: no other node votes in its
-    /// group.
+    /// Checks that node `node_id` may resume from this ledger, which requires that its group has no other voters.
+    /// [`Self::start_in_group`] performs the same check.
     ///
     /// # Errors
-    /// [`ReplicationError::OtherVoters`]
+    /// Returns [`ReplicationError::OtherVoters`] if the node may not resume.
     pub fn check_resumes(&self, node_id: &str) -> Result {
         let node = GroupNode {
             node_id: node_id.to_owned(),
             ..GroupNode::alone()
         };
         node.id(&self.membership)?;
-        // Before others join, the creator has no name in the log, and a node that has just joined may have no later entry. Only
-        // the creator has signed then.
+        // The log has no node ID for the creator until other nodes join, and a newly joined node's log may not extend
+        // past that point. Only the creator has signed the ledger by then, so compare with the last signer.
         let is_named = self.membership.nodes().any(|(_, node)| !node.addr.is_empty());
         let signer = service::last_signer(self.state());
         if is_named || signer.is_none_or(|signer| signer == node_id) {
@@ -333,30 +338,32 @@ impl OpenedLedger {
         }
     }
 
-    /// Returns whether the raft log names the node with this ID as the only voter of its group.
+    /// Returns whether the Raft log lists node `node_id` as the group's only voter.
     #[must_use]
     pub fn is_only_voter(&self, node_id: &str) -> bool {
         self.membership.voter_ids().count() == 1 && self.check_resumes(node_id).is_ok()
     }
 
-    /// Starts ordering transactions in a new view. The latest of `secrets` must be new, apply from the next seqno on,
-    /// and already be stored durably. This guarantees that no IV is used twice under one secret, even if the host has
-    /// rolled back the disk.
+    /// Starts ordering transactions in a new view.
+    ///
+    /// The latest secret in `secrets` must be new, apply from the next seqno onwards, and already be stored durably.
+    /// This guarantees that no IV is reused under the same secret, even if the host has rolled back the disk.
     ///
     /// # Errors
-    /// [`ReplicationError::LedgerSecretReused`]; consensus does not start, or the files cannot be written.
+    /// Returns [`ReplicationError::LedgerSecretReused`] if the latest secret is not fresh. Also fails if consensus
+    /// cannot start or the files cannot be written.
     pub async fn start(self, secrets: LedgerSecrets, signer: Signer) -> Result<Replica> {
         self.start_in_group(GroupNode::alone(), secrets, signer).await
     }
 
-    /// Starts as a node of a raft group. A node that joins has its ledger from [`open_fetched`], and continues under the
-    /// ledger secrets of the service.
+    /// Starts the replica as a node in a Raft group. A joining node loads its ledger with [`open_fetched`] and
+    /// continues under the service's existing ledger secrets.
     ///
     /// # Errors
-    /// As [`Self::start`]; [`ReplicationError::OtherVoters`].
+    /// Fails in the same cases as [`Self::start`], or with [`ReplicationError::OtherVoters`].
     pub async fn start_in_group(self, node: GroupNode, secrets: LedgerSecrets, signer: Signer) -> Result<Replica> {
-        // A node that joins shares the ledger secrets of the others. Its IVs are new, because a leader has its own view.
-        // A node that returns gets the secrets that it has missed from the log.
+        // Only a bootstrapping leader needs a fresh secret. A joining node shares the other nodes' secrets, and cannot
+        // reuse IVs because each leader has its own view. A restarted member obtains any missed secrets from the log.
         if node.participation == Participation::Leads {
             self.check_fresh(&secrets)?;
         }
@@ -371,7 +378,7 @@ impl OpenedLedger {
             candidates,
             ..
         } = self;
-        // From here on other components rely on the files that were found, so their names must be durable.
+        // From here on, other components rely on the existing files, so their directory entries must be durable.
         ensure_directories(&options)?;
         let (log, _) = log.resume()?;
         let LedgerLoader {
@@ -405,7 +412,7 @@ impl OpenedLedger {
         commit_thread::start(components).await
     }
 
-    /// Checks that the latest secret applies from the next seqno on and was not used by an earlier process.
+    /// Checks that the latest secret applies from the next seqno onwards and was not used by a previous process.
     fn check_fresh(&self, secrets: &LedgerSecrets) -> Result {
         let next = self.last().seqno + 1;
         let latest = secrets.latest().filter(|latest| latest.version() == next);

@@ -1,4 +1,4 @@
-//! Configuration of a ledger.
+//! Ledger configuration.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -14,28 +14,26 @@ use crate::{
     store::{LedgerStore, ensure_directory},
 };
 
-/// Configuration of a ledger.
+/// Configuration for opening a ledger.
 pub struct Options {
-    /// The file system.
     pub disk: Arc<dyn Disk>,
-    /// Ledger directory, with chunk files only.
+    /// The ledger directory, which contains only chunk files.
     pub ledger_directory: PathBuf,
-    /// State directory, with the raft log, the checkpoint and the index files.
+    /// The state directory, which contains the Raft log, the checkpoint and the index files.
     pub state_directory: PathBuf,
-    /// Secret of this node, which authenticates its private files.
+    /// This node's secret key for authenticating its private files.
     pub mac_key: [u8; 32],
-    /// Size of entries after which a chunk file ends with the next signature, in bytes.
+    /// Chunk size threshold in bytes. Once a chunk's entries reach this size, the chunk ends at the next signature.
     pub chunk_size: u64,
-    /// Size of a segment of the raft log, in bytes.
+    /// Size of each Raft log segment, in bytes.
     pub segment_bytes: u64,
-    /// Where index files and snapshots are written.
+    /// Whether index files and snapshots are written on background threads or inline.
     pub background: Background,
-    /// Location and frequency of snapshots; `None` disables them.
+    /// Location and frequency of snapshots. `None` disables snapshots.
     pub snapshots: Option<SnapshotOptions>,
 }
 
 impl Options {
-    /// Returns the directory of the raft log.
     pub(crate) fn log_directory(&self) -> PathBuf {
         self.state_directory.join("log")
     }
@@ -47,12 +45,11 @@ impl Options {
         }
     }
 
-    /// Reads the raft log; `None` if there is none.
+    /// Reads the Raft log, or returns `None` if it does not exist.
     pub(crate) fn read_log(&self) -> Result<Option<ScannedLog>, LogError> {
         SegmentLog::read(self.disk.clone(), self.log_directory(), &self.log_options())
     }
 
-    /// Creates an empty raft log.
     pub(crate) fn create_log(&self) -> Result<SegmentLog, LogError> {
         SegmentLog::create(self.disk.clone(), self.log_directory(), &self.log_options()).map(|(log, _)| log)
     }
@@ -74,8 +71,8 @@ impl Options {
         }
     }
 
-    /// Returns the configuration of the snapshot writer. `base` is the snapshot from which the ledger was loaded, and `bytes_since`
-    /// the size of the entries after it.
+    /// Returns the snapshot writer's configuration. `base` is the snapshot from which the ledger was loaded, and
+    /// `bytes_since` is the size of the entries after that snapshot.
     pub(crate) fn snapshot_setup(&self, base: Option<BaseSnapshot>, bytes_since: u64) -> Option<SnapshotSetup> {
         Some(SnapshotSetup {
             disk: self.disk.clone(),
@@ -87,8 +84,8 @@ impl Options {
     }
 }
 
-/// Creates the directories if needed and syncs the names in them: a process killed directly after a rename leaves a
-/// name that is not durable.
+/// Creates the ledger and state directories if needed, and syncs them. A process that is killed just after a rename
+/// leaves a directory entry that is not yet durable.
 pub(crate) fn ensure_directories(options: &Options) -> Result {
     for directory in [&options.ledger_directory, &options.state_directory] {
         ensure_directory(&*options.disk, directory)?;

@@ -1,4 +1,4 @@
-//! The private tables of a recovered ledger, which are restored later than the public ones.
+//! The private tables of a recovered ledger, which are restored after the public tables.
 
 use kv::{State, TxId};
 use ledger::{
@@ -6,31 +6,31 @@ use ledger::{
     secrets::{HistoricalSecret, LedgerSecrets, Secret},
 };
 
-/// The private tables that a recovery has not restored yet.
+/// Information needed to restore the private tables that disaster recovery has not yet decrypted.
 #[derive(Debug)]
 pub(crate) struct MissingPrivate {
-    /// Last transaction of the earlier service.
+    /// The previous service's last transaction.
     pub(crate) last: TxId,
-    /// Records of the secret chain up to it, with their seqnos.
+    /// The ledger secret chain records up to `last`, with their seqnos.
     pub(crate) records: Vec<(u64, HistoricalSecret)>,
 }
 
 /// The private tables of a recovered ledger, and all of its ledger secrets.
 pub struct PrivateTables {
-    /// The state after the last transaction of the earlier service, with private maps only.
+    /// The private maps as of the previous service's last transaction.
     pub(crate) state: State,
     pub(crate) secrets: LedgerSecrets,
 }
 
 impl PrivateTables {
-    /// Returns all ledger secrets, including the new one.
+    /// Returns all ledger secrets, including the secret created for the recovery.
     #[must_use]
     pub fn secrets(&self) -> &LedgerSecrets {
         &self.secrets
     }
 }
 
-/// Returns the earlier secrets and those since the recovery.
+/// Merges the previous service's ledger secrets with the secrets created since the recovery.
 pub(crate) fn join(earlier: &LedgerSecrets, current: &LedgerSecrets) -> Result<LedgerSecrets, LedgerError> {
     let first = current.iter().next().map_or(u64::MAX, Secret::version);
     let earlier = earlier.iter().filter(|secret| secret.version() < first);

@@ -1,22 +1,22 @@
-//! Recovery of a ledger whose keys and secrets are lost, by a new service (CCF's disaster recovery).
+//! Disaster recovery, in which a new service takes over a ledger whose keys and secrets are lost, as in CCF.
 //!
-//! The *earlier service* signed the ledger up to a last transaction R. The recovery continues it with another service
-//! key and another ledger secret, from R + 1 on.
+//! The *previous service* signed the ledger up to some last transaction R. Recovery continues the ledger from R + 1
+//! with a new service key and a new ledger secret.
 //!
-//! 1. [`recover`] reads the public tables, without any secret and without changing a file ([`reader`]). Each signed root
-//!    is compared, and signatures are verified with the keys that the ledger names. After the chunk files it continues
-//!    with the raft log of the lost node: its authentication key is lost too, but each batch ends with a signature of the
-//!    earlier service. What follows the last valid signature is dropped, and so are the transactions of a recovery that
-//!    never ended. A damaged complete chunk file is an error.
-//! 2. [`RecoveredLedger::start`] completes the last chunk file, removes the earlier raft log, and starts a new one
-//!    ([`files`]). The first view is the last one plus 2. A crash after any of these steps leaves a ledger that can be
-//!    recovered.
-//! 3. Until the private tables are back, transactions that use them are refused and no snapshot is taken. Names of new
-//!    chunk files end with `.recovery`, so that an ordinary start does not take them for complete.
-//! 4. [`Replica::read_private`] decrypts the private tables with the ledger secret from the recovery shares
-//!    ([`private`]), and [`Replica::adopt_private`] adds them to the state.
-//! 5. Once the committed state says that the service is open, the suffix `.recovery` is removed. An ordinary restart is
-//!    possible from then on.
+//! 1. [`recover`] reads the public tables without any secret and without modifying any file ([`reader`]). It checks
+//!    each signed Merkle root, and verifies signatures with the keys recorded in the ledger. After the chunk files, it
+//!    reads the lost node's Raft log. That log's authentication key is lost too, but each batch ends with a signature
+//!    by the previous service. Everything after the last valid signature is discarded, as are the transactions of any
+//!    unfinished recovery. A damaged complete chunk file is an error.
+//! 2. [`RecoveredLedger::start`] completes the last chunk file, deletes the old Raft log, and starts a new log
+//!    ([`files`]). The first new view is the last old view plus 2. A crash after any of these steps leaves a ledger
+//!    that can still be recovered.
+//! 3. Until the private tables are restored, transactions that use them are rejected and no snapshots are taken. New
+//!    chunk files have the suffix `.recovery`, so that a normal startup does not mistake them for complete chunks.
+//! 4. [`Replica::read_private`] decrypts the private tables with the ledger secret reconstructed from the recovery
+//!    shares ([`private`]), and [`Replica::adopt_private`] adds them to the state.
+//! 5. Once the committed state shows that the service is open, the `.recovery` suffix is removed. From then on, the
+//!    node can restart normally.
 
 mod files;
 mod private;
@@ -40,18 +40,18 @@ use crate::{
 pub(crate) use private::read;
 use reader::PublicReader;
 
-/// The end of a ledger that a recovery drops.
+/// The tail of a ledger that disaster recovery discards.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Discarded {
-    /// The files that contain it.
+    /// The files that contain the discarded data.
     pub files: Vec<String>,
-    /// Its size in bytes.
+    /// Size of the discarded data in bytes.
     pub bytes: u64,
-    /// The last transaction in it that can be read.
+    /// The last readable transaction in the discarded data.
     pub last: Option<TxId>,
 }
 
-/// A ledger that was read and verified without its secrets, but not changed.
+/// A ledger that has been read and verified without its secrets, but not yet modified.
 pub struct RecoveredLedger {
     options: Options,
     replay: Replay,
@@ -61,14 +61,15 @@ pub struct RecoveredLedger {
     discarded: Option<Discarded>,
 }
 
-/// Reads and verifies a ledger without its secrets. Changes nothing.
+/// Reads and verifies a ledger without its secrets. Does not modify any files.
 ///
-/// `options` are those of the new service and node; the earlier raft log in the state directory needs no key.
-/// `previous` is the expected identity of the earlier service; `None` accepts the one in the ledger.
+/// `options` configures the new service and node. The old Raft log in the state directory is read without a key.
+/// `previous` is the previous service's expected certificate. If it is `None`, the identity recorded in the ledger is
+/// accepted.
 ///
 /// # Errors
-/// The ledger is damaged, incomplete or modified, or belongs to another service. The text names the file and the last
-/// valid transaction.
+/// Fails if the ledger is damaged, incomplete or modified, or belongs to another service. The error message gives the
+/// file and the last valid transaction.
 pub fn recover(options: Options, previous: Option<&Certificate>) -> Result<RecoveredLedger> {
     let read = PublicReader::read(&options.disk, &options.ledger_directory, &options.state_directory)?;
     let (replay, chunks, last_view, discarded) = read.finish()?;
@@ -88,12 +89,12 @@ pub fn recover(options: Options, previous: Option<&Certificate>) -> Result<Recov
     })
 }
 
-/// Compares the service of the ledger with the expected one.
+/// Checks that the ledger belongs to the service with the `expected` certificate.
 fn check_service(replay: &Replay, expected: &Certificate) -> Result<Result, ledger::LedgerError> {
     let service = ServiceInfo::of(&replay.state)?
         .map(|service| service.certificate())
         .transpose()?;
-    // A renewed certificate has the same key.
+    // Compare keys, because a renewed certificate keeps the same key.
     if service
         .as_ref()
         .is_some_and(|service| service.spki_der() == expected.spki_der())
@@ -107,44 +108,44 @@ fn check_service(replay: &Replay, expected: &Certificate) -> Result<Result, ledg
 }
 
 impl RecoveredLedger {
-    /// Returns the public tables after the last signed transaction, with the Merkle root.
+    /// Returns the public tables and the Merkle root as of the last signed transaction.
     #[must_use]
     pub fn committed(&self) -> CommittedState {
         self.replay.committed()
     }
 
-    /// Returns the last transaction that the earlier service signed.
+    /// Returns the last transaction that the previous service signed.
     #[must_use]
     pub fn last(&self) -> TxId {
         self.replay.last()
     }
 
-    /// Returns the last view in the ledger, including the dropped part. The recovery begins two views later.
+    /// Returns the last view in the ledger, including the discarded tail. The recovered service starts two views later.
     #[must_use]
     pub fn last_view(&self) -> u64 {
         self.last_view
     }
 
-    /// Returns the part of the ledger after the last valid signature, which [`Self::start`] drops.
+    /// Returns the part of the ledger after the last valid signature, which [`Self::start`] discards.
     #[must_use]
     pub fn discarded(&self) -> Option<&Discarded> {
         self.discarded.as_ref()
     }
 
-    /// Continues the ledger as a new service. `secrets` contains only the new ledger secret, which applies from the next
-    /// seqno on and is already stored durably.
+    /// Continues the ledger as a new service. `secrets` must contain only the new ledger secret, which must apply from
+    /// the next seqno onwards and already be stored durably.
     ///
     /// # Errors
-    /// [`ReplicationError::LedgerSecretReused`] if there is no such secret; consensus does not start, or the files
-    /// cannot be written.
+    /// Returns [`ReplicationError::LedgerSecretReused`] if there is no such secret. Also fails if consensus cannot
+    /// start or the files cannot be written.
     pub async fn start(self, secrets: LedgerSecrets, signer: Signer) -> Result<Replica> {
         self.start_in_group(GroupNode::alone(), secrets, signer).await
     }
 
-    /// Continues the ledger as a new service, in a new raft group that other nodes can join.
+    /// Continues the ledger as a new service, in a new Raft group that other nodes can join.
     ///
     /// # Errors
-    /// As [`Self::start`].
+    /// Fails in the same cases as [`Self::start`].
     pub async fn start_in_group(self, node: GroupNode, secrets: LedgerSecrets, signer: Signer) -> Result<Replica> {
         let Self {
             options,

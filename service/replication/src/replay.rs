@@ -18,22 +18,22 @@ use crate::{
     service,
 };
 
-/// Rebuilds state and history index entry by entry. Verifies all that does not depend on the host: order, encryption,
-/// and that each signature is over the Merkle root of all entries before it.
+/// Rebuilds the state and the history index entry by entry. It performs every check that does not rely on the host,
+/// verifying the entry order, the encryption, and that each signature covers the Merkle root of all preceding entries.
 #[derive(Clone, Default)]
 pub(crate) struct Replay {
     pub(crate) state: State,
     pub(crate) history: HistoryIndex,
     keys: EntryKeys,
-    /// Last signature transaction.
+    /// The signature from the last signature transaction.
     signature: Option<NodeSignature>,
-    /// Records of the secret chain with their seqnos, if the ledger is read without its secrets.
+    /// The ledger secret chain records and their seqnos, collected when the ledger is read without its secrets.
     pub(crate) secret_records: Vec<(u64, HistoricalSecret)>,
 }
 
 impl Replay {
-    /// Starts before the first entry. `secrets` are in use; `candidates` were prepared for a rekey that may not have
-    /// been committed.
+    /// Creates a replay positioned before the first entry. `secrets` are the ledger secrets in use. `candidates` are
+    /// secrets prepared for a rekey that may not have been committed.
     pub(crate) fn new(secrets: &LedgerSecrets, candidates: &[AesKey]) -> Self {
         let keys = EntryKeys {
             secrets: secrets.clone(),
@@ -46,16 +46,18 @@ impl Replay {
         }
     }
 
-    /// Obtains the secrets of later rekeys from `opener`.
+    /// Makes the replay use `opener` to obtain the secrets of later rekeys.
     pub(crate) fn with_opener(mut self, opener: Option<Arc<dyn SecretOpener>>) -> Self {
         self.keys.opener = opener;
         self
     }
 
-    /// Starts after a snapshot. `state` is its content, and `tree` has all transactions up to and including the
-    /// signature transaction that the state ends with. `views` has the format of [`HistoryIndex::view_history`]. The
-    /// root is compared here; [`Self::check_last_signature`] verifies the last signature of the ledger, which covers
-    /// this one.
+    /// Creates a replay positioned after a snapshot. `state` is the snapshot's content, which must end with a signature
+    /// transaction. `tree` covers all transactions up to and including that signature. `views` uses the format of
+    /// [`HistoryIndex::view_history`].
+    ///
+    /// Only the Merkle root is compared here. [`Self::check_last_signature`] later verifies the ledger's last
+    /// signature, which also covers the snapshot's signature.
     pub(crate) fn from_snapshot(
         state: State,
         secrets: &LedgerSecrets,
@@ -99,17 +101,17 @@ impl Replay {
         self.keys.secrets.clone()
     }
 
-    /// Returns whether an earlier process had this key.
+    /// Returns whether `key` was already known to a previous process, as a ledger secret or a rekey candidate.
     pub(crate) fn has_key(&self, key: &AesKey) -> bool {
         self.keys.secrets.contains(key) || self.keys.candidates.contains(key)
     }
 
-    /// Returns the last transaction so far.
+    /// Returns the last transaction replayed so far.
     pub(crate) fn last(&self) -> TxId {
         self.state.tx_id()
     }
 
-    /// Returns the state so far, with its Merkle root.
+    /// Returns the state replayed so far, with its Merkle root.
     pub(crate) fn committed(&self) -> CommittedState {
         CommittedState {
             state: self.state.clone(),
@@ -117,7 +119,8 @@ impl Replay {
         }
     }
 
-    /// Replays the next entry, which starts at `offset` of its chunk, and returns its flags. `file` is named in errors.
+    /// Replays the next entry, which starts at byte `offset` in its chunk, and returns the entry's flags. `file` is
+    /// only used in error messages.
     pub(crate) fn entry(&mut self, file: &str, offset: u64, bytes: &[u8]) -> Result<u8> {
         let seqno = self.last().seqno + 1;
         self.take(seqno, offset, bytes)
@@ -162,8 +165,8 @@ impl Replay {
         flags
     }
 
-    /// Verifies the last signature with the node's certificate from the ledger. This suffices, because the signature
-    /// covers all entries before it and is the last one.
+    /// Verifies the last signature against the signing node's certificate in the ledger. Verifying only the last
+    /// signature is enough, because it covers all preceding entries.
     pub(crate) fn check_last_signature(&self, file: &str) -> Result {
         let signed = self.history.last_signature();
         let last = self.last().seqno;
@@ -185,18 +188,18 @@ impl Replay {
     }
 }
 
-/// Keys for decrypting entries.
+/// Keys for decrypting ledger entries.
 #[derive(Clone, Default)]
 pub(crate) struct EntryKeys {
-    /// Known ledger secrets, including those introduced by entries that were read.
+    /// Known ledger secrets, including secrets introduced by the entries read so far.
     pub(crate) secrets: LedgerSecrets,
     /// Keys that were prepared for a rekey that may not have been committed.
     pub(crate) candidates: Vec<AesKey>,
-    /// Obtains the secrets of rekeys that other nodes have ordered.
+    /// Obtains the secrets of rekeys performed by other nodes.
     pub(crate) opener: Option<Arc<dyn SecretOpener>>,
 }
 
-/// Content of an entry.
+/// A decoded ledger entry.
 pub(crate) struct DecodedEntry {
     pub(crate) tx_id: TxId,
     pub(crate) writes: WriteSet,
@@ -207,8 +210,8 @@ pub(crate) struct DecodedEntry {
 }
 
 impl DecodedEntry {
-    /// Decodes an entry without its private writes. This needs neither secrets nor earlier entries, so it can run in
-    /// parallel; [`DecodedEntry::check`] follows in ledger order.
+    /// Decodes an entry without its private writes. This needs neither secrets nor preceding entries, so it can run in
+    /// parallel. Call [`DecodedEntry::check`] afterwards, in ledger order.
     pub(crate) fn public(bytes: &[u8]) -> Result<Self, LedgerError> {
         let decoded = entry::decode(bytes)?;
         let tx_id = decoded.tx_id;
@@ -229,8 +232,8 @@ impl DecodedEntry {
         })
     }
 
-    /// Checks that the entry follows `last`, and that a signature is over the root of `tree`, which has all
-    /// transactions up to `last`.
+    /// Checks that the entry directly follows `last`. A signature entry must also sign the root of `tree`, which covers
+    /// all transactions up to `last`.
     pub(crate) fn check(&self, last: TxId, tree: &Tree) -> Result<(), LedgerError> {
         check_order(last, self.tx_id)?;
         self.signature
@@ -252,8 +255,8 @@ fn check_order(last: TxId, next: TxId) -> Result<(), LedgerError> {
 }
 
 impl EntryKeys {
-    /// Decodes and verifies the entry after `last`; `tree` has all transactions up to `last`. A signature must be over
-    /// the root of that tree.
+    /// Decodes and verifies the entry that follows `last`. A signature entry must sign the root of `tree`, which covers
+    /// all transactions up to `last`.
     pub(crate) fn read(&mut self, last: TxId, tree: &Tree, bytes: &[u8]) -> Result<DecodedEntry, LedgerError> {
         let decoded = entry::decode(bytes)?;
         check_order(last, decoded.tx_id)?;
@@ -263,8 +266,11 @@ impl EntryKeys {
         Ok(entry)
     }
 
-    /// Decrypts an entry. After a restart, the first entry itself names the new secret that it is encrypted with, and has it
-    /// for the other nodes. The secret of a rekey applies from the next entry on, and is accepted only after the record has been authenticated.
+    /// Decrypts an entry and picks up any ledger secret that it introduces.
+    ///
+    /// The first entry after a restart is encrypted with the new secret that it introduces, and carries that secret for
+    /// the other nodes. A rekey's secret applies from the next entry onwards, and is accepted only after the rekey
+    /// record has been authenticated.
     fn open(&mut self, entry: &entry::Entry<'_>) -> Result<WriteSet, LedgerError> {
         let record = HistoricalSecret::in_writes(&entry.public)?;
         let (rekey, other): (Option<_>, Option<_>) = match record {
@@ -292,8 +298,9 @@ impl EntryKeys {
         Ok(writes)
     }
 
-    /// Decrypts an entry with the secret of its seqno. A node of a group may have stored the secret of a rekey that was never
-    /// committed: an entry that only the previous one decrypts proves it.
+    /// Decrypts an entry with the secret for its seqno. A node in a multi-node group may have stored the secret of a
+    /// rekey that was never committed. An entry that decrypts only with the previous secret proves this, and the
+    /// uncommitted secret is then dropped.
     fn decrypt(&mut self, entry: &entry::Entry<'_>) -> Result<WriteSet, LedgerError> {
         let why = match entry.open(&self.secrets) {
             Err(why) if self.opener.is_some() => why,
@@ -315,8 +322,8 @@ impl EntryKeys {
         Err(why)
     }
 
-    /// Returns the secret that applies from `version` on if it is unknown and the writes that introduce it have it for this
-    /// node.
+    /// Obtains the secret that applies from `version` onwards from the `writes` that introduce it. Returns `None` if
+    /// the secret is already known or the writes contain no copy for this node.
     fn receive(&self, version: u64, writes: &WriteSet) -> Result<Option<AesKey>, LedgerError> {
         match self
             .opener
@@ -329,10 +336,10 @@ impl EntryKeys {
     }
 }
 
-/// Name of the field in errors about a signature over another Merkle root.
+/// Field name reported in errors when a signature covers the wrong Merkle root.
 pub(crate) const ROOT_OF_SIGNATURE: &str = "root of the signature";
 
-/// Checks that a signature is over the expected Merkle root.
+/// Checks that a signature covers the expected Merkle root.
 pub(crate) fn check_root(expected: &Digest, signature: &NodeSignature) -> Result<(), LedgerError> {
     let got = signature.root()?;
     if *expected == got {

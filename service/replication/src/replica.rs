@@ -22,7 +22,7 @@ use crate::{
     types::TypeConfig,
 };
 
-/// Handle to the ledger of this node. Clones share it.
+/// A handle to this node's ledger. Clones refer to the same ledger.
 #[derive(Clone)]
 pub struct Replica {
     inner: Arc<Inner>,
@@ -69,20 +69,20 @@ impl Replica {
         self.inner.shared.committed()
     }
 
-    /// Returns the tables of the committed state.
+    /// Returns the committed state's tables.
     #[must_use]
     pub fn state(&self) -> State {
         self.committed().state.clone()
     }
 
-    /// Returns all ledger secrets, including those of uncommitted rekeys. Select one by seqno: the latest may belong to
-    /// a transaction that is not committed yet.
+    /// Returns all ledger secrets, including secrets from uncommitted rekeys. Callers should select a secret by seqno,
+    /// because the latest secret may belong to an uncommitted transaction.
     #[must_use]
     pub fn secrets(&self) -> Arc<LedgerSecrets> {
         self.inner.shared.secrets()
     }
 
-    /// Returns the view of this node's current or last term as leader; 0 if it has never been the leader.
+    /// Returns the view of this node's current or most recent term as leader, or 0 if it has never been the leader.
     #[must_use]
     pub fn view(&self) -> u64 {
         self.inner.shared.view()
@@ -90,11 +90,11 @@ impl Replica {
 
     /// Confirms that this node is the leader, and returns its view.
     ///
-    /// A state that was read after [`Self::view`] had returned this view was current: it included all transactions that were
-    /// committed in the group. In another view, an earlier leader may have committed more.
+    /// Any state that was read after [`Self::view`] returned this same view was up to date, meaning that it included
+    /// every transaction committed in the group. If the views differ, a previous leader may have committed more.
     ///
     /// # Errors
-    /// [`SubmitError::NotLeader`], also if no quorum confirms the leadership.
+    /// Returns [`SubmitError::NotLeader`] if this node is not the leader or no quorum confirms its leadership.
     pub async fn confirm_leadership(&self) -> Result<u64, SubmitError> {
         if self.inner.group.links().is_alone() {
             return Ok(self.view());
@@ -102,81 +102,87 @@ impl Replica {
         self.inner.leadership.confirm(&self.inner.group).await.map(view_of)
     }
 
-    /// Returns a state that includes all transactions committed in the group before this call (a linearizable read).
-    /// [`Self::committed`] can be older on a follower, or on a leader that has been deposed without knowing it.
+    /// Returns a state that includes every transaction committed in the group before this call (a linearizable read).
+    /// By contrast, [`Self::committed`] can be stale on a follower, or on a leader that does not yet know that it has
+    /// been deposed.
     ///
     /// # Errors
-    /// [`SubmitError::NotLeader`], also if no quorum confirms the leadership.
+    /// Returns [`SubmitError::NotLeader`] if this node is not the leader or no quorum confirms its leadership.
     pub async fn read_linearizable(&self) -> Result<Arc<CommittedState>, SubmitError> {
         self.confirm_leadership().await?;
         Ok(self.committed())
     }
 
-    /// Returns the raft instance of this node, for tests.
+    /// Returns this node's openraft instance, for tests.
     #[doc(hidden)]
     #[must_use]
     pub fn raft(&self) -> &Raft<TypeConfig> {
         self.inner.group.raft()
     }
 
-    /// Handles a message of another node of the group, and returns the response. Any trusted node may send any message.
+    /// Handles a message from another node in the group, and returns the response. Any trusted node may send any
+    /// message.
     ///
     /// # Errors
-    /// The message is malformed, or this node is stopping.
+    /// Fails if the message is malformed or this node is stopping.
     pub async fn receive(&self, message: Bytes) -> Result<Bytes, MessageError> {
         self.inner.group.receive(&message).await
     }
 
-    /// Returns the status of the group, as this node knows it.
+    /// Returns this node's view of the group status.
     #[must_use]
     pub fn group(&self) -> GroupStatus {
         self.inner.group.status()
     }
 
-    /// Watches the leader and the members of the group.
+    /// Subscribes to changes of the group's leader and membership.
     #[must_use]
     pub fn watch_group(&self) -> watch::Receiver<GroupView> {
         self.inner.group.watch()
     }
 
-    /// Returns the nodes that this one waits for after its process has started again; `None` if it votes, or does not have to.
+    /// Returns the nodes that this node is waiting for after a restart. Returns `None` if the node is already voting or
+    /// has no need to wait.
     #[must_use]
     pub fn returning(&self) -> Option<Returning> {
         self.inner.group.links().returning()
     }
 
-    /// Adds a node to the group, which replicates transactions but does not vote. Returns at once;
-    /// [`GroupStatus::members`] says when it has caught up. Only the leader can do this.
+    /// Adds a node to the group as a learner, which replicates transactions but does not vote. Only the leader can do
+    /// this. The call does not wait for the node to catch up, so use [`GroupStatus::members`] to track its progress.
     ///
     /// # Errors
-    /// [`GroupError`].
+    /// See [`GroupError`].
     pub async fn add_learner(&self, node_id: &str) -> Result<(), GroupError> {
         self.inner.group.add_learner(node_id).await
     }
 
-    /// Makes exactly these members the voters; the others stay learners. A leader that is not among them hands over.
+    /// Replaces the voter set with `node_ids`. All other members become or remain learners. If the set excludes the
+    /// leader, the leader hands over.
     ///
-    /// If a majority of them is not reachable, no transaction is committed any more. So add only nodes that have caught
-    /// up, and never a second voter alone.
+    /// No transaction can be committed while a majority of the new voters is unreachable. Only promote nodes that have
+    /// caught up, and never grow the group to exactly two voters.
     ///
     /// # Errors
-    /// [`GroupError`].
+    /// See [`GroupError`].
     pub async fn set_voters(&self, node_ids: &BTreeSet<String>) -> Result<(), GroupError> {
         self.inner.group.set_voters(node_ids, &self.inner.shared).await
     }
 
-    /// Removes nodes from the group, except the leader, which hands over first. Their raft IDs never return.
+    /// Removes nodes from the group. The leader cannot be removed until it has handed over. The Raft IDs of removed
+    /// nodes are never reused.
     ///
     /// # Errors
-    /// [`GroupError`].
+    /// See [`GroupError`].
     pub async fn remove_members(&self, node_ids: &BTreeSet<String>) -> Result<(), GroupError> {
         self.inner.group.remove(node_ids).await
     }
 
-    /// Makes another voter the leader, and returns once a new term has begun. Transactions are refused meanwhile.
+    /// Transfers leadership to another voter, and returns once a new term has begun. Transactions are rejected during
+    /// the handover.
     ///
     /// # Errors
-    /// [`GroupError`]. This node then continues as the leader, unless another one was elected.
+    /// See [`GroupError`]. After an error, this node remains the leader unless another node was elected.
     pub async fn hand_over(&self, node_id: &str) -> Result<(), GroupError> {
         self.inner.group.hand_over(node_id).await
     }
@@ -184,8 +190,9 @@ impl Replica {
     /// Submits a transaction and waits until it is signed, durable and committed.
     ///
     /// # Errors
-    /// [`SubmitError::Conflict`] with the state to run it on again; [`SubmitError::Busy`] immediately if the queue is
-    /// full; otherwise the reason why it cannot be committed.
+    /// Returns [`SubmitError::Conflict`] with the state against which to rerun the transaction, or
+    /// [`SubmitError::Busy`] immediately if the queue is full. The other variants explain why the transaction cannot be
+    /// committed.
     pub async fn submit(&self, transaction: PendingTransaction) -> Result<TxId, SubmitError> {
         self.inner.group.links().check_accepts()?;
         let (submission, answer) = Submission::new(transaction)?;
@@ -203,11 +210,12 @@ impl Replica {
         }
     }
 
-    /// Waits for the exclusive right to submit the next transaction, see [`ExclusiveSlot`]. The slot expires after
-    /// `limit`, at most [`MAX_SLOT_HOLD`].
+    /// Waits for the exclusive right to submit the next transaction (see [`ExclusiveSlot`]). The slot expires after
+    /// `limit`, which is capped at [`MAX_SLOT_HOLD`].
     ///
     /// # Errors
-    /// [`SubmitError::Busy`] immediately if too many requests are queued; [`SubmitError::Stopping`].
+    /// Returns [`SubmitError::Busy`] immediately if too many requests are queued, or [`SubmitError::Stopping`] if the
+    /// node is shutting down.
     pub async fn exclusive_slot(&self, limit: Duration) -> Result<ExclusiveSlot, SubmitError> {
         self.inner.group.links().check_accepts()?;
         let (sender, slot) = oneshot::channel();
@@ -220,10 +228,10 @@ impl Replica {
         self.unless_stopped(slot).await?
     }
 
-    /// Waits until `seqno` is committed, for responses that are based on uncommitted state.
+    /// Waits until `seqno` is committed. Use this before sending a response that is based on uncommitted state.
     ///
     /// # Errors
-    /// [`SubmitError::Stopping`].
+    /// Returns [`SubmitError::Stopping`] if the node is shutting down.
     pub async fn wait_for_commit(&self, seqno: u64) -> Result<(), SubmitError> {
         let mut publications = self.inner.shared.watch_committed();
         self.unless_stopped(publications.wait_for(|last| *last >= seqno))
@@ -231,19 +239,18 @@ impl Replica {
             .map(|_| ())
     }
 
-    /// Watches the last committed seqno.
+    /// Subscribes to the last committed seqno.
     #[must_use]
     pub fn watch_committed(&self) -> watch::Receiver<u64> {
         self.inner.shared.watch_committed()
     }
 
-    /// Returns counters since the start.
+    /// Returns the commit statistics accumulated since startup.
     #[must_use]
     pub fn stats(&self) -> CommitStats {
         self.inner.shared.stats.read()
     }
 
-    /// Returns the status of snapshots.
     #[must_use]
     pub fn snapshot_status(&self) -> SnapshotStatus {
         self.inner.shared.snapshots.status()
@@ -259,11 +266,11 @@ impl Replica {
         settled.unwrap_or_else(|_| self.snapshot_status())
     }
 
-    /// Waits for a response of the commit thread, or for its end.
+    /// Waits for a response from the commit thread, and fails if the thread exits first.
     async fn unless_stopped<T, E>(&self, response: impl Future<Output = Result<T, E>>) -> Result<T, SubmitError> {
         let mut stopped = self.inner.stopped.clone();
         tokio::select! {
-            // A response sent before the end takes precedence.
+            // Prefer a response that was sent before the thread exited.
             biased;
             done = response => done.map_err(|_| SubmitError::Stopping),
             _ = stopped.wait_for(Option::is_some) => Err(SubmitError::Stopping),
@@ -279,7 +286,6 @@ impl Replica {
             .map_err(|_| SubmitError::Stopping)
     }
 
-    /// Returns the status of a transaction.
     #[must_use]
     pub fn status(&self, id: TxId) -> Status {
         let committed = self.committed().state.tx_id();
@@ -305,29 +311,30 @@ impl Replica {
         self.inner.shared.history().last_signature()
     }
 
-    /// Returns the receipt of a committed transaction. Blocks on file I/O: not for async runtime threads.
+    /// Returns a committed transaction's receipt. Blocks on file I/O, so do not call this on an async runtime thread.
     ///
     /// # Errors
-    /// [`QueryError`].
+    /// See [`QueryError`].
     pub fn receipt(&self, id: TxId) -> Result<Receipt, QueryError> {
         self.require_committed(id)?;
         self.inner.history.receipt(id)
     }
 
-    /// Returns the receipt as a COSE message (CCF profile of COSE receipts); for a signature transaction, the signature
-    /// of the service. Blocks on file I/O.
+    /// Returns a committed transaction's receipt as a COSE message, using CCF's profile of COSE receipts. For a
+    /// signature transaction, returns just the service's signature. Blocks on file I/O.
     ///
     /// # Errors
-    /// [`QueryError`].
+    /// See [`QueryError`].
     pub fn cose_receipt(&self, id: TxId) -> Result<Vec<u8>, QueryError> {
         self.require_committed(id)?;
         self.inner.history.cose_receipt(id)
     }
 
-    /// Returns the ledger entry of a committed transaction. Blocks on file I/O: not for async runtime threads.
+    /// Returns a committed transaction's raw ledger entry. Blocks on file I/O, so do not call this on an async runtime
+    /// thread.
     ///
     /// # Errors
-    /// [`QueryError`].
+    /// See [`QueryError`].
     pub fn entry(&self, id: TxId) -> Result<Vec<u8>, QueryError> {
         self.require_committed(id)?;
         self.inner.history.entry(id.seqno)
@@ -340,18 +347,19 @@ impl Replica {
         }
     }
 
-    /// Returns the last transaction of the earlier service while a recovery still has to restore the private tables;
-    /// `None` otherwise. Until then there are no receipts up to it.
+    /// Returns the previous service's last transaction if disaster recovery has yet to restore the private tables, and
+    /// `None` otherwise. Until the tables are restored, no receipts are available for transactions up to that point.
     #[must_use]
     pub fn missing_private(&self) -> Option<TxId> {
         self.inner.shared.missing_private().map(|missing| missing.last)
     }
 
-    /// Decrypts the private tables of the recovered transactions. `latest` is the ledger secret that the recovery shares
-    /// gave. `progress` is called with the number of transactions read so far. Blocks: not for async runtime threads.
+    /// Decrypts the private tables of the recovered transactions. `latest` is the ledger secret reconstructed from the
+    /// recovery shares. `progress` is called with the number of transactions read so far. This call blocks, so do not
+    /// make it on an async runtime thread.
     ///
     /// # Errors
-    /// `latest` is not the secret of the earlier service, or a file is damaged.
+    /// Fails if `latest` is not the previous service's ledger secret, or if a file is damaged.
     pub fn read_private(
         &self,
         latest: AesKey,
@@ -360,11 +368,11 @@ impl Replica {
         recovery::read(&self.inner.history, latest, progress)
     }
 
-    /// Adds the private tables and the ledger secrets to the state. A transaction that has seen the tables without them
-    /// conflicts.
+    /// Adds the recovered private tables and ledger secrets to the state. Any transaction that read the state before
+    /// they were added fails with a conflict.
     ///
     /// # Errors
-    /// [`SubmitError::Stopping`] or [`SubmitError::NotLeader`].
+    /// Returns [`SubmitError::Stopping`] or [`SubmitError::NotLeader`].
     pub async fn adopt_private(&self, private: PrivateTables) -> Result<(), SubmitError> {
         let (sender, answer) = oneshot::channel();
         self.send(SequencerRequest::AdoptPrivate(Box::new(private), sender))
@@ -372,19 +380,20 @@ impl Replica {
         self.unless_stopped(answer).await?
     }
 
-    /// Returns the proof that this ledger continues a receipt for the committed transaction `id`, also while receipts of
-    /// earlier transactions cannot be made. Blocks on file I/O: not for async runtime threads.
+    /// Returns proof that this ledger extends the history attested by a receipt for the committed transaction `id`.
+    /// This works even while receipts for older transactions are unavailable. Blocks on file I/O, so do not call this
+    /// on an async runtime thread.
     ///
     /// # Errors
-    /// [`QueryError`].
+    /// See [`QueryError`].
     pub fn continuity(&self, id: TxId) -> Result<Continuity, QueryError> {
         self.require_committed(id)?;
         self.inner.history.continuity(id)
     }
 
-    /// Returns how many committed transactions are indexed. After a start from a snapshot, earlier transactions are
-    /// indexed in the background. Blocks on file I/O if a ledger file could not be read earlier: not for async runtime
-    /// threads.
+    /// Returns how many committed transactions are indexed. After startup from a snapshot, the older transactions are
+    /// indexed in the background. Blocks on file I/O if a ledger file was previously unreadable, so do not call this on
+    /// an async runtime thread.
     #[must_use]
     pub fn index_status(&self) -> IndexStatus {
         let status = self.inner.shared.history().status();
@@ -394,10 +403,11 @@ impl Replica {
         }
     }
 
-    /// Returns the seqno of the first committed write to a watched key, in the order of the range. Does not read files.
+    /// Returns the seqno of the first committed write to a watched key, scanning in `range.order`. Does not read any
+    /// files.
     ///
     /// # Errors
-    /// [`QueryError`].
+    /// See [`QueryError`].
     pub fn first_write_to(&self, map: &str, key: &[u8], range: &HistoryRange) -> Result<Option<u64>, QueryError> {
         Ok(self
             .inner
@@ -407,44 +417,47 @@ impl Replica {
             .copied())
     }
 
-    /// Returns a page of committed writes to a watched key: at least one if the range has any, at most `range.limit`,
-    /// and fewer if the entries are large. Blocks on file I/O: not for async runtime threads.
+    /// Returns a page of committed writes to a watched key. The page has at most `range.limit` writes, or fewer if the
+    /// entries are large, and is empty only if the range contains no writes. Blocks on file I/O, so do not call this on
+    /// an async runtime thread.
     ///
     /// # Errors
-    /// [`QueryError`].
+    /// See [`QueryError`].
     pub fn writes_to(&self, map: &str, key: &[u8], range: &HistoryRange) -> Result<HistoryPage, QueryError> {
         self.inner.history.writes_to(map, key, range)
     }
 
-    /// Returns a page of the transactions that a query selects, newest first: at least one if there is any, at most
-    /// `query.limit`, and fewer if they are large. Blocks on file I/O: not for async runtime threads.
+    /// Returns a page of the transactions that match `query`, newest first. The page has at most `query.limit`
+    /// transactions, or fewer if they are large, and is empty only if nothing matches. Blocks on file I/O, so do not
+    /// call this on an async runtime thread.
     ///
     /// # Errors
-    /// [`QueryError`].
+    /// See [`QueryError`].
     pub fn search(&self, query: &TransactionQuery<'_>) -> Result<TransactionPage, QueryError> {
         self.inner.history.search(query)
     }
 
-    /// Returns committed transactions, in the given order: at least the first one, and fewer than all if they are large.
-    /// Blocks on file I/O: not for async runtime threads.
+    /// Returns the committed transactions with the given seqnos, in that order. If the transactions are large, only a
+    /// prefix is returned, which always includes the first transaction. Blocks on file I/O, so do not call this on an
+    /// async runtime thread.
     ///
     /// # Errors
-    /// [`QueryError`].
+    /// See [`QueryError`].
     pub fn transactions(&self, seqnos: &[u64]) -> Result<Vec<HistoricalTransaction>, QueryError> {
         self.inner.history.transactions(seqnos)
     }
 
-    /// Returns the time of a committed transaction: that of the signature that covers it, in seconds since 1970, by the
-    /// clock of the node that was the leader; `None` if it is unknown, or not indexed yet.
+    /// Returns the timestamp of the signature that covers a committed transaction, in Unix seconds by the clock of the
+    /// leader at the time. Returns `None` if the time is unknown or the transaction is not indexed yet.
     #[must_use]
     pub fn time_of(&self, seqno: u64) -> Option<i64> {
         self.inner.shared.history().time_of(seqno).ok().flatten()
     }
 
-    /// Waits until the ledger has stopped, after [`Self::stop`] or because of a write error.
+    /// Waits until the ledger has stopped, either through [`Self::stop`] or because of a write error.
     ///
     /// # Errors
-    /// The write error, after which the process should stop.
+    /// Returns the write error, after which the process should exit.
     pub async fn stopped(&self) -> Result<(), String> {
         let mut stopped = self.inner.stopped.clone();
         match stopped.wait_for(Option::is_some).await {
@@ -453,15 +466,15 @@ impl Replica {
         }
     }
 
-    /// Completes all queued requests and stops. A leader without a majority cannot complete them; it stops without doing
-    /// so after twice the patience of its group.
+    /// Completes all queued requests and stops the ledger. A leader without a majority cannot complete the requests, so
+    /// it gives up after twice the group's minimum election timeout.
     ///
     /// # Errors
-    /// As [`Self::stopped`].
+    /// Fails in the same cases as [`Self::stopped`].
     pub async fn stop(&self) -> Result<(), String> {
         let group = &self.inner.group;
         let completes = async {
-            // Fails if the commit thread has already ended.
+            // Sending fails if the commit thread has already exited.
             let _ = self.send(SequencerRequest::Stop).await;
             self.stopped().await
         };
@@ -469,15 +482,16 @@ impl Replica {
             biased;
             result = completes => result,
             () = group.links().lost_majority() => {
-                // Fails only if openraft panicked, which the panic hook has reported.
+                // Shutdown fails only if openraft panicked, which the panic hook has already reported.
                 let _ = group.raft().shutdown().await;
-                // The end of openraft is an error for the commit thread, but intended.
+                // The commit thread treats openraft's shutdown as an error, but here the shutdown is intentional.
                 self.stopped().await.or(Ok(()))
             }
         };
         let thread = lock(&self.inner.thread).take();
         if let Some(thread) = thread {
-            // The thread ends right after it has set `stopped`, which also reports a panic.
+            // The thread exits right after setting `stopped`. A panic is also reported through `stopped`, so the join
+            // result can be ignored.
             let _ = tokio::task::spawn_blocking(move || thread.join()).await;
         }
         result

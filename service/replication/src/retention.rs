@@ -1,4 +1,4 @@
-//! Decides how long entries stay in the raft log after the chunk files have them.
+//! Decides how long entries stay in the Raft log after they have been written to complete chunk files.
 
 use std::sync::{
     Arc,
@@ -14,20 +14,20 @@ use crate::{
     types::{TypeConfig, raft_error},
 };
 
-/// Share of the maximum that a node keeps while it is not the leader, because it may become the leader.
+/// A non-leader retains `1 / FOLLOWER_SHARE` of the maximum log size, in case it becomes the leader.
 const FOLLOWER_SHARE: u64 = 16;
 
-/// Purges the raft log up to the end of the last complete chunk.
+/// Purges the Raft log up to the end of the last complete chunk.
 ///
-/// A group of one purges its log with each chunk, because the log is in memory, too. A leader with other members waits
-/// until they have the entries. So a member that is a little late gets them from the log; one that is later than the
-/// maximum size fetches chunk files ([`catch_up`](crate::catch_up)).
+/// A single-node group purges its log after every chunk, because the log is also held in memory. A leader with other
+/// members waits until they have replicated the entries, so that a slightly lagging member can catch up from the log. A
+/// member that lags by more than the maximum size fetches chunk files instead ([`catch_up`](crate::catch_up)).
 pub(crate) struct LogRetention {
     raft: Raft<TypeConfig>,
     checkpoint: Arc<CheckpointFile>,
     shared: Arc<ReplicaState>,
     max_bytes: u64,
-    /// Whether entries are kept although chunk files have them.
+    /// Whether the log is retaining entries that are already in complete chunk files.
     keeps: AtomicBool,
 }
 
@@ -47,12 +47,12 @@ impl LogRetention {
         }
     }
 
-    /// Returns whether entries are kept although chunk files have them.
+    /// Returns whether the log is retaining entries that are already in complete chunk files.
     pub(crate) fn keeps_entries(&self) -> bool {
         self.keeps.load(Relaxed)
     }
 
-    /// Purges the log if chunk files have its entries and no other member may need them.
+    /// Purges log entries that are in complete chunk files, unless another member may still need them.
     pub(crate) async fn purge(&self) -> Result<(), String> {
         let reached = self.checkpoint.log_id();
         let (is_purged, is_needed) = {
@@ -77,8 +77,8 @@ impl LogRetention {
     }
 }
 
-/// Returns whether another member may need entries up to `reached`. The log has `bytes` of them, and should not exceed
-/// `max_bytes`.
+/// Returns whether to retain the entries up to `reached` because another member may need them. The retained entries
+/// take `bytes`, and the log should not exceed `max_bytes`.
 fn is_needed(now: &RaftMetrics<u64, BasicNode>, reached: Option<LogId>, bytes: u64, max_bytes: u64) -> bool {
     let mut others = now
         .membership_config
@@ -111,7 +111,8 @@ mod tests {
         })
     }
 
-    /// Metrics of node 1 in a group with these other members, which have replicated entries up to an index.
+    /// Builds Raft metrics for node 1. `others` lists each other member's ID and the index up to which it has
+    /// replicated.
     fn metrics(state: ServerState, others: &[(u64, u64)]) -> RaftMetrics<u64, BasicNode> {
         let mut now = RaftMetrics::new_initial(1);
         let nodes: BTreeMap<_, _> = others

@@ -33,21 +33,21 @@ const BATCH_VERSION: u8 = 1;
 
 const BATCH_HEADER_LEN: usize = 1 + 8 + 8;
 
-/// A transaction with its ID.
+/// A transaction to which the sequencer has assigned an ID.
 pub(crate) struct OrderedTransaction {
     pub(crate) tx_id: TxId,
     pub(crate) domains: Domains,
     pub(crate) claims_digest: Digest,
 }
 
-/// An encoded batch, with the metadata that applying it needs.
+/// An encoded batch, with the metadata needed to apply it.
 pub(crate) struct SealedBatch {
     pub(crate) batch: Batch,
-    /// Length and Merkle leaf of each entry, including the signature.
+    /// The length and Merkle leaf of each entry, including the signature transaction.
     pub(crate) entries: Vec<(usize, Digest)>,
-    /// Merkle root over all transactions, including the signature.
+    /// Merkle root over all transactions, including the batch's signature transaction.
     pub(crate) root: Digest,
-    /// Time of the signature.
+    /// Timestamp of the batch's signature.
     pub(crate) time: SigningTime,
     /// Whether the chunk file ends with this batch.
     pub(crate) ends_chunk: bool,
@@ -61,7 +61,7 @@ pub(crate) struct Sealer {
     chunk_size: u64,
     chunk_bytes: u64,
     last_signature: u64,
-    /// First transaction of a recovery, whose entry is marked.
+    /// Seqno of a recovery's first transaction, whose entry must be flagged.
     recovery_start: Option<u64>,
 }
 
@@ -79,7 +79,7 @@ impl Sealer {
         }
     }
 
-    /// Marks the entry with this seqno as the first one of a recovery.
+    /// Sets the seqno whose entry is flagged as the first entry of a recovery.
     pub(crate) fn with_recovery_start(self, recovery_start: Option<u64>) -> Self {
         Self { recovery_start, ..self }
     }
@@ -95,7 +95,7 @@ impl Sealer {
         secrets: &LedgerSecrets,
     ) -> Result<SealedBatch, LedgerError> {
         let entries_len: usize = ordered.iter().map(|one| one.domains.entry_len()).sum();
-        // The signature transaction has the leaves of the batch.
+        // Reserve room for the signature transaction, which includes the batch's Merkle leaves.
         let capacity = entries_len + size_of::<Digest>() * ordered.len() + 4096;
         let mut bytes = BatchContent::start(first, capacity);
         let mut entries = Vec::with_capacity(ordered.len() + 1);
@@ -123,7 +123,7 @@ impl Sealer {
         let sealed = Domains::from_writes(&writes).seal(next, flags, &[0; 32], secret)?;
         self.push(&mut bytes, &mut entries, &sealed);
         self.last_signature = next.seqno;
-        // The next signature transaction contains the tree from here on; earlier leaves are not needed.
+        // The next signature transaction only includes the tree from this point on, so older leaves can be dropped.
         self.tree.forget(next.seqno);
         if ends_chunk {
             self.chunk_bytes = 0;
@@ -154,13 +154,13 @@ impl Sealer {
     }
 }
 
-// The layout of batches.
+// Batch layout.
 
-/// Payload of a raft log entry: consecutive ledger entries, the last of which is a signature transaction.
+/// Payload of a Raft log entry, consisting of consecutive ledger entries that end with a signature transaction.
 ///
-/// Layout, little-endian: version (1 byte), view (8), first seqno (8), then the entries back to back; each entry
-/// encodes its own length. View and first seqno identify the position of the batch. Every node skips a batch that does
-/// not continue its ledger.
+/// The layout is little-endian: version (1 byte), view (8 bytes), first seqno (8 bytes), then the entries back to back.
+/// Each entry encodes its own length. The view and first seqno identify the batch's position, and every node skips a
+/// batch that does not continue its ledger.
 #[derive(Debug, Clone)]
 pub(crate) struct BatchContent {
     pub(crate) first: TxId,
@@ -177,7 +177,7 @@ impl BatchContent {
         bytes
     }
 
-    /// Parses a batch; `None` if it is malformed.
+    /// Parses a batch, returning `None` if it is malformed.
     pub(crate) fn read(batch: &Batch) -> Option<Self> {
         let (version, rest) = batch.0.split_first()?;
         let (view, rest) = rest.split_first_chunk::<8>()?;
@@ -188,9 +188,9 @@ impl BatchContent {
         })
     }
 
-    /// Returns whether the batch directly continues the ledger after `last` and was sealed by the leader of the term
-    /// that logged it. A batch sealed in an earlier term and logged late is stale: its seqnos may have been reused
-    /// since.
+    /// Returns whether the batch directly follows `last` and was sealed by the leader of `term`, the term of its log
+    /// entry. A batch that was sealed in an older term and logged late is stale, because its seqnos may have been
+    /// reused since.
     pub(crate) fn follows(&self, last: TxId, term: u64) -> bool {
         let is_next = self.first.seqno == last.seqno + 1 && self.first.view >= last.view;
         let is_lenient = failpoints::active(Failpoint::StaleBatchApplied) || failpoints::active(Failpoint::ViewReused);
@@ -203,7 +203,7 @@ impl BatchContent {
     }
 }
 
-/// Returns the view in which the leader of a term orders transactions. The first view is 2, as in CCF.
+/// Returns the view in which the leader of `term` orders transactions. The first view is 2, as in CCF.
 pub(crate) fn view_of(term: u64) -> u64 {
     term + 1
 }
@@ -231,20 +231,20 @@ pub(crate) fn split(first: u64, entries: &[u8]) -> impl Iterator<Item = Result<(
     })
 }
 
-// Signatures of the node, made in parallel with those of the service.
+// Node signatures, which are computed in parallel with service signatures.
 
 type SignatureResult = Result<NodeSignature, LedgerError>;
 
-/// A thread for node signatures, so that a batch takes the time of one signature instead of two.
+/// Computes node signatures on a separate thread, so that a batch's two signatures take only as long as one.
 ///
-/// If the thread is not scheduled in time, for example on a busy machine, the caller makes the signature itself.
+/// If the thread is not scheduled in time, for example on a busy machine, the caller computes the signature itself.
 pub(crate) struct NodeSigner {
     signer: Arc<Signer>,
     jobs: mpsc::Sender<Arc<SigningJob>>,
     signed: mpsc::Receiver<SignatureResult>,
 }
 
-/// A requested signature, made by the thread that claims it first.
+/// A signing request, which is fulfilled by whichever thread claims it first.
 struct SigningJob {
     tx_id: TxId,
     root: Digest,
@@ -262,14 +262,14 @@ impl SigningJob {
 }
 
 impl NodeSigner {
-    /// Starts the thread. If that fails, the caller makes all signatures itself.
+    /// Starts the signing thread. If the thread cannot be spawned, the caller computes all signatures itself.
     pub(crate) fn start(signer: Arc<Signer>) -> Self {
         let (jobs, incoming) = mpsc::channel::<Arc<SigningJob>>();
         let (done, signed) = mpsc::channel();
         let thread_signer = signer.clone();
         let work = move || {
             for job in incoming.into_iter().filter(|job| job.claim()) {
-                // The receiver is waiting, unless the sealer was dropped; then the jobs end.
+                // Sending fails only if the sealer has been dropped, in which case the job channel closes too.
                 let _ = done.send(job.sign(&thread_signer));
             }
         };
@@ -282,14 +282,14 @@ impl NodeSigner {
         Self { signer, jobs, signed }
     }
 
-    /// Signs `root` as the node in transaction `tx_id` while `work` runs.
+    /// Signs `root` with the node key for transaction `tx_id`, concurrently with running `work`.
     fn sign_while<T>(&self, tx_id: TxId, root: Digest, work: impl FnOnce() -> T) -> (SignatureResult, T) {
         let job = Arc::new(SigningJob {
             tx_id,
             root,
             is_claimed: AtomicBool::new(false),
         });
-        // Fails if there is no thread; then the caller signs.
+        // Sending fails if the signing thread is not running, in which case the caller signs below.
         let _ = self.jobs.send(job.clone());
         let result = work();
         let signed = if job.claim() { None } else { self.signed.recv().ok() };
@@ -297,21 +297,21 @@ impl NodeSigner {
     }
 }
 
-// Keys.
+// Signing keys.
 
 /// Keys and claims for ledger signatures.
 pub struct Signer {
-    /// Key of the service, for COSE signatures.
+    /// The service key, used for COSE signatures.
     pub service_key: SigningKey,
-    /// Key of this node, for plain signatures, which are verified with the node's endorsed certificate.
+    /// This node's key, used for plain signatures, which are verified against the node's endorsed certificate.
     pub node_key: SigningKey,
-    /// Endorsed certificate of this node; it can be renewed while the node runs.
+    /// This node's endorsed certificate, which can be renewed while the node is running.
     pub node_certificate: SigningCertificate,
     /// `iss` claim of the COSE signatures (`command.start.cose_signatures.issuer`).
     pub issuer: String,
     /// `sub` claim of the COSE signatures.
     pub subject: String,
-    /// Clock for the `iat` claim, in seconds since 1970. Verification does not depend on it.
+    /// Returns the current Unix time in seconds, for the `iat` claim. Verification does not depend on this time.
     pub now: fn() -> i64,
 }
 
@@ -333,13 +333,13 @@ impl Signer {
     }
 }
 
-/// Endorsed certificate (PEM) that signatures include. Clones share it, so it can be replaced by another one for the
-/// same key while batches are signed.
+/// The endorsed PEM certificate that is included in node signatures. Clones share the certificate, so it can be
+/// replaced with a new certificate for the same key while batches are being signed.
 #[derive(Debug, Clone)]
 pub struct SigningCertificate(Arc<ArcSwap<String>>);
 
 impl SigningCertificate {
-    /// Replaces the certificate from the next signature on.
+    /// Replaces the certificate, starting with the next signature.
     pub fn replace(&self, pem: String) {
         self.0.store(Arc::new(pem));
     }
@@ -375,7 +375,7 @@ pub(crate) mod tests {
         assert!(BatchContent::read(&Batch(Bytes::from_static(&[2; 32]))).is_none());
     }
 
-    /// Signs a few roots while `work` runs, and checks each signature.
+    /// Signs several roots concurrently with `work`, and verifies each signature.
     fn check(work: impl Fn()) {
         let signer = Arc::new(signer());
         let signing = NodeSigner::start(signer.clone());
@@ -394,7 +394,7 @@ pub(crate) mod tests {
         check(|| thread::sleep(Duration::from_millis(2)));
     }
 
-    /// Returns a signer with the same keys in all tests of a process.
+    /// Returns a signer whose keys are shared by all tests in the process.
     pub(crate) fn signer() -> Signer {
         static KEYS: OnceLock<[Vec<u8>; 2]> = OnceLock::new();
         let generate = || {

@@ -1,4 +1,4 @@
-//! The sequencer: orders transactions, detects conflicts, and forms batches.
+//! The sequencer, which orders transactions, detects conflicts and forms batches.
 
 use std::{mem, sync::Arc};
 
@@ -26,10 +26,10 @@ use crate::{
 
 /// Maximum number of transactions in a batch.
 const MAX_BATCH: usize = 4096;
-/// Size at which a batch is closed, in bytes of ledger.
+/// Total ledger entry size, in bytes, at which a batch is closed.
 const MAX_BATCH_BYTES: usize = 4 << 20;
 
-/// Reason why a term as leader ended, other than a stop request.
+/// Reason why this node's term as leader ended, other than a stop request.
 pub(crate) enum TermEnd {
     /// Another node is the leader, or an election is in progress.
     LeadershipLost,
@@ -58,11 +58,11 @@ struct OpenBatch {
     answers: Vec<(TxId, Responder)>,
     bytes: usize,
     chunk_after: bool,
-    /// Whether a transaction in it requests a snapshot.
+    /// Whether any transaction in the batch requests a snapshot.
     snapshot: bool,
-    /// Whether it contains transactions other than the evidence of snapshots.
+    /// Whether the batch contains any transaction other than snapshot evidence.
     is_ordinary: bool,
-    /// Whether a transaction in it introduces a ledger secret.
+    /// Whether any transaction in the batch introduces a ledger secret.
     rekeys: bool,
 }
 
@@ -72,10 +72,9 @@ impl OpenBatch {
     }
 }
 
-/// Assigns transaction IDs, validates read sets against the head, and writes one batch after the other.
+/// Assigns transaction IDs, validates read sets against the head state, and writes batches one at a time.
 ///
-/// A sequencer lasts for one term of this node as leader and works in one view. Its uncommitted state is discarded with
-/// it.
+/// A sequencer lives for one leadership term and works in a single view. Dropping it discards its uncommitted state.
 pub(crate) struct Sequencer<'a> {
     view: u64,
     head: State,
@@ -85,7 +84,7 @@ pub(crate) struct Sequencer<'a> {
     raft: Raft<TypeConfig>,
     links: GroupLinks,
     retention: &'a LogRetention,
-    /// Decides when snapshots are due; `None` disables snapshots.
+    /// Decides when snapshots are due. `None` disables snapshots.
     snapshots: Option<&'a mut SnapshotSchedule>,
 }
 
@@ -112,12 +111,12 @@ impl<'a> Sequencer<'a> {
         }
     }
 
-    /// Enables snapshots.
+    /// Sets the snapshot schedule. `None` disables snapshots.
     pub(crate) fn with_snapshots(self, snapshots: Option<&'a mut SnapshotSchedule>) -> Self {
         Self { snapshots, ..self }
     }
 
-    /// Commits a transaction before all requests.
+    /// Commits `transaction` before any queued request is processed.
     pub(crate) async fn write_first(&mut self, transaction: PendingTransaction) -> Result<(), TermEnd> {
         let (submission, answer) = Submission::new(transaction).map_err(|why| why.to_string())?;
         self.order(submission);
@@ -129,7 +128,7 @@ impl<'a> Sequencer<'a> {
         }
     }
 
-    /// Processes requests until a stop request, or until a batch cannot be written.
+    /// Processes requests until a stop request arrives or a batch cannot be written.
     pub(crate) async fn run(mut self, requests: &mut mpsc::Receiver<SequencerRequest>) -> Result<(), TermEnd> {
         while let Some(request) = requests.recv().await {
             let mut next = self.handle(request);
@@ -214,8 +213,8 @@ impl<'a> Sequencer<'a> {
         self.open.answers.push((tx_id, answer));
     }
 
-    /// Validates the ledger secret record of a transaction with the function that a restart uses, so that no unreadable
-    /// entry is ever ordered. A rekey takes effect with the next seqno.
+    /// Validates and applies a transaction's ledger secret record, using the same function as a restart so that an
+    /// unreadable entry is never ordered. A rekey takes effect at the next seqno.
     fn apply_secret_record(&self, seqno: u64, transaction: &PendingTransaction) -> Result<(), SubmitError> {
         let record = HistoricalSecret::in_writes(&transaction.writes).map_err(|_| SubmitError::InvalidRekey)?;
         let rekeys = record.as_ref().is_some_and(HistoricalSecret::is_rekey);
@@ -278,7 +277,7 @@ impl<'a> Sequencer<'a> {
             committed,
             answers,
         });
-        // Until the new secret is committed.
+        // Freeze the voter set until the new secret is committed.
         let _settled = if rekeys && !failpoints::active(Failpoint::VotesOfRemovedKept) {
             Some(self.take_votes_of_removed().await?)
         } else {
@@ -295,13 +294,13 @@ impl<'a> Sequencer<'a> {
         self.shared.stats.record_batch(size);
         self.update_schedule(bytes, leaf.filter(|_| snapshot));
         if ends_chunk || self.retention.keeps_entries() {
-            // Complete, synced chunk files replace the raft log up to here.
+            // The chunk files are now complete and synced up to this point, so the Raft log can be purged.
             self.retention.purge().await?;
         }
         Ok(())
     }
 
-    /// Prepares the group for a new ledger secret.
+    /// Prepares the group for a new ledger secret by demoting removed nodes and freezing the voter set.
     async fn take_votes_of_removed(&mut self) -> Result<SettledVoters, TermEnd> {
         let taken = take_votes_of_removed(&self.raft, &self.links, &self.head).await;
         taken.map_err(|why| match why {
@@ -310,8 +309,8 @@ impl<'a> Sequencer<'a> {
         })
     }
 
-    /// Updates the snapshot schedule after a batch was committed. `leaf` is that of its last transaction if a snapshot
-    /// is due after it.
+    /// Updates the snapshot schedule after a batch has been committed. If a snapshot is due after the batch, `leaf` is
+    /// the Merkle leaf of the batch's last transaction.
     fn update_schedule(&mut self, bytes: usize, leaf: Option<Digest>) {
         let Some(snapshots) = &mut self.snapshots else { return };
         snapshots.record_batch(bytes);
@@ -326,7 +325,7 @@ impl<'a> Sequencer<'a> {
         }
     }
 
-    /// Writes pending snapshots on this thread, if no other thread does.
+    /// Writes pending snapshots on this thread if there is no dedicated snapshot thread.
     async fn write_snapshots(&mut self) -> Result<(), TermEnd> {
         let Some(writer) = self.snapshots.as_deref().and_then(SnapshotSchedule::inline_writer) else {
             return Ok(());
@@ -349,7 +348,7 @@ impl<'a> Sequencer<'a> {
         Ok(())
     }
 
-    /// Adds the private tables of a recovered ledger to the state. No transaction is in flight.
+    /// Adds a recovered ledger's private tables to the state. No transaction may be in flight.
     fn adopt_private(&mut self, private: &PrivateTables) -> Result<(), SubmitError> {
         if !self.shared.is_private_missing() {
             return Ok(());
@@ -357,7 +356,7 @@ impl<'a> Sequencer<'a> {
         let secrets = join(private.secrets(), &self.shared.secrets()).map_err(|_| SubmitError::InvalidRekey)?;
         self.head.add_maps(&private.state);
         let root = self.shared.committed().root;
-        // Readers of the new state find its secrets.
+        // Set the secrets first, so that any reader of the new state also sees its secrets.
         self.shared.set_secrets(secrets);
         drop(self.shared.publish(Arc::new(CommittedState {
             state: self.head.clone(),
@@ -368,7 +367,7 @@ impl<'a> Sequencer<'a> {
         Ok(())
     }
 
-    /// Grants an exclusive slot and waits for its transaction, or for the end of its time limit.
+    /// Grants an exclusive slot, and waits until its transaction arrives or the slot expires.
     async fn grant_slot(&mut self, request: SlotRequest) -> Result<(), TermEnd> {
         let (submit, submission) = oneshot::channel();
         if request
@@ -386,7 +385,7 @@ impl<'a> Sequencer<'a> {
     }
 }
 
-/// Acknowledges transactions immediately; returns the empty list of pending ones.
+/// Acknowledges the transactions immediately, and returns an empty list because none remain pending.
 fn acknowledge(answers: Vec<(TxId, Responder)>) -> Vec<(TxId, Responder)> {
     for (tx_id, answer) in answers {
         // The client may have disconnected.

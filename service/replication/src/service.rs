@@ -1,4 +1,4 @@
-//! The service that a state names, and its signature.
+//! Reads the service identity from the state, and verifies the service's ledger signatures.
 
 use crypto::Certificate;
 use kv::{State, TxId, UNIT_KEY, WriteSet};
@@ -11,17 +11,17 @@ use serde::Deserialize;
 
 use crate::{ReplicationError, Result};
 
-/// The parts of [`tables::SERVICE_INFO`] that the commit path needs.
+/// The fields of [`tables::SERVICE_INFO`] that the commit path needs.
 #[derive(Deserialize)]
 pub(crate) struct ServiceInfo {
     cert: String,
     status: String,
-    /// The first transaction of the service.
+    /// ID of the service's first transaction.
     current_service_create_txid: Option<String>,
 }
 
 impl ServiceInfo {
-    /// Returns the service in a state, if there is one.
+    /// Reads the service record from `state`, if it exists.
     pub(crate) fn of(state: &State) -> Result<Option<Self>, LedgerError> {
         state
             .get(tables::SERVICE_INFO, &UNIT_KEY)
@@ -29,7 +29,7 @@ impl ServiceInfo {
             .transpose()
     }
 
-    /// Returns the service that a transaction writes, if it does.
+    /// Returns the service record in a transaction's writes, if there is one.
     pub(crate) fn in_writes(writes: &WriteSet) -> Result<Option<Self>, LedgerError> {
         let written = writes.get(tables::SERVICE_INFO, &UNIT_KEY).flatten();
         written.map(|json| Self::from_json(json)).transpose()
@@ -39,12 +39,10 @@ impl ServiceInfo {
         serde_json::from_slice(json).map_err(|why| malformed(tables::SERVICE_INFO, why))
     }
 
-    /// Returns the certificate of the service.
     pub(crate) fn certificate(&self) -> Result<Certificate, LedgerError> {
         Certificate::from_pem(&self.cert).map_err(|why| malformed(tables::SERVICE_INFO, why))
     }
 
-    /// Returns whether the service is open.
     pub(crate) fn is_open(&self) -> bool {
         self.status == "Open"
     }
@@ -54,7 +52,7 @@ impl ServiceInfo {
     }
 }
 
-/// Returns the first seqno of the recovery that is in progress in a state; `None` if there is none.
+/// Returns the first seqno of the disaster recovery that is in progress in `state`, if any.
 pub(crate) fn recovers_since(state: &State) -> Option<u64> {
     let written = state.get(tables::SERVICE_INFO, &UNIT_KEY)?.written.seqno;
     let service = ServiceInfo::of(state).ok()?.filter(ServiceInfo::is_recovering)?;
@@ -64,8 +62,8 @@ pub(crate) fn recovers_since(state: &State) -> Option<u64> {
     Some(created.map_or(written, |created| created.seqno))
 }
 
-/// Checks that a state, which ends with a signature, is that of the service with this certificate. An empty state belongs
-/// to any service.
+/// Checks that `state`, which must end with a signature, belongs to the service with the `expected` certificate. An
+/// empty state is accepted for any service.
 pub(crate) fn check_identity(state: &State, expected: &Certificate) -> Result {
     let last = state.tx_id();
     let failed = |why: LedgerError| ReplicationError::ledger("chunk files", last.seqno, why);
@@ -86,8 +84,9 @@ pub(crate) fn check_identity(state: &State, expected: &Certificate) -> Result {
     check_signatures(state, last).map_err(failed)
 }
 
-/// Verifies the signatures in transaction `signed`, the last signature in a state: that of the service, and that of a
-/// node whose certificate is in the state. The caller has compared the signed root.
+/// Verifies the service signature and the node signature in transaction `signed`, which must be the last signature
+/// transaction in `state`. The node's certificate must be in `state`. The caller must already have checked the signed
+/// Merkle root.
 pub(crate) fn check_signatures(state: &State, signed: TxId) -> Result<(), LedgerError> {
     let written = |table: &'static str| match state.get(table, &UNIT_KEY) {
         Some(stored) if stored.written == signed => Ok(&stored.value),
@@ -110,10 +109,10 @@ pub(crate) fn check_signatures(state: &State, signed: TxId) -> Result<(), Ledger
     verify_cose(&cose, &service.certificate()?, &signature.root()?, signed)
 }
 
-/// Returns the id of the node that made the last signature in a state; `None` if there is none.
+/// Returns the ID of the node that produced the last signature in `state`, or `None` if there is no signature.
 pub(crate) fn last_signer(state: &State) -> Option<String> {
     let stored = state.get(tables::SIGNATURES, &UNIT_KEY)?;
-    // The ledger was verified, so this does not fail. An empty id is that of no node.
+    // Parsing cannot fail, because the ledger has been verified. The empty fallback ID matches no node.
     Some(
         NodeSignature::from_json(&stored.value)
             .map(|signature| signature.node)
@@ -121,7 +120,8 @@ pub(crate) fn last_signer(state: &State) -> Option<String> {
     )
 }
 
-/// Returns whether a state has a record of a node, and does not trust it any more. Such a node gets no further ledger secret.
+/// Returns whether `state` has a record for the node but no longer trusts it. Such a node receives no further ledger
+/// secrets.
 pub(crate) fn is_removed(state: &State, node_id: &str) -> bool {
     #[derive(Deserialize)]
     struct NodeRecord {
@@ -133,7 +133,7 @@ pub(crate) fn is_removed(state: &State, node_id: &str) -> bool {
     })
 }
 
-/// Returns the certificate of the node that made a signature.
+/// Looks up the certificate of the node that produced `signature`.
 pub(crate) fn node_certificate(state: &State, signature: &NodeSignature) -> Result<Certificate, LedgerError> {
     let stored = state.get(tables::NODES_ENDORSED_CERTIFICATES, signature.node.as_bytes());
     let missing = || malformed("node of the signature", "the ledger has no certificate for that node");

@@ -1,4 +1,4 @@
-//! State that the threads of a replica share.
+//! State shared between a replica's threads.
 
 use std::{
     collections::VecDeque,
@@ -25,28 +25,28 @@ use crate::{
     transaction::Responder,
 };
 
-/// Upper bounds of the histogram of batch sizes, in transactions without the signature. The last one is the maximum
-/// size of a batch.
+/// Upper bounds of the batch size histogram's buckets, in transactions (excluding the signature). The last bound is the
+/// maximum batch size.
 pub const BATCH_SIZE_BUCKETS: [u64; 7] = [1, 4, 16, 64, 256, 1024, 4096];
 
-/// A batch between sealing and commit, with the result of applying it.
+/// A batch that is sealed but not yet committed, together with the state that results from applying it.
 pub(crate) struct InFlightBatch {
     pub(crate) first: TxId,
     /// Length and Merkle leaf of each entry.
     pub(crate) entries: Vec<(usize, Digest)>,
-    /// Time of its signature.
+    /// Timestamp of the batch's signature.
     pub(crate) time: SigningTime,
     pub(crate) ends_chunk: bool,
     pub(crate) committed: Arc<CommittedState>,
     pub(crate) answers: Vec<(TxId, Responder)>,
 }
 
-/// Works on complete chunks besides the commits.
+/// A worker that processes complete chunks alongside the commit path.
 pub(crate) trait ChunkListener: Send + Sync {
-    /// Notifies it of a complete chunk, or of its first work.
+    /// Notifies the worker that a chunk is complete, or that it should start its initial work.
     fn wake(&self, shared: &ReplicaState);
 
-    /// Stops it after at most one more chunk.
+    /// Stops the worker, which may process at most one more chunk.
     fn stop(&self);
 }
 
@@ -55,23 +55,23 @@ pub(crate) struct ReplicaState {
     committed: ArcSwap<CommittedState>,
     history: RwLock<HistoryIndex>,
     in_flight: Mutex<VecDeque<InFlightBatch>>,
-    /// Uncommitted writes to watched keys: seqno, map and key.
+    /// Uncommitted writes to watched keys, as (seqno, map, key).
     pending_writes: Mutex<Vec<(u64, String, bytes::Bytes)>>,
     published: watch::Sender<u64>,
     pub(crate) stats: Counters,
-    /// Set directly after [`ReplicaState::new`].
+    /// The index worker, which is set immediately after [`ReplicaState::new`].
     pub(crate) index: OnceLock<Box<dyn ChunkListener>>,
     pub(crate) snapshots: Arc<SnapshotQueue>,
     secrets: ArcSwap<LedgerSecrets>,
     /// The secrets with which this node started.
     given_secrets: LedgerSecrets,
-    /// Keys that an earlier process has prepared for a rekey. The raft log may have it.
+    /// Candidate secrets that a previous process prepared for a rekey. The rekey itself may be in the Raft log.
     candidates: Vec<AesKey>,
-    /// Obtains the secrets of rekeys that other nodes have ordered. Set before the first replicated batch.
+    /// Obtains the secrets of rekeys performed by other nodes. Set before the first replicated batch is applied.
     pub(crate) opener: OnceLock<Arc<dyn SecretOpener>>,
-    /// The private tables that a recovery still has to restore.
+    /// The private tables that disaster recovery has yet to restore.
     missing_private: ArcSwapOption<MissingPrivate>,
-    /// View of the current or last term as leader.
+    /// The view of this node's current or most recent term as leader.
     view: AtomicU64,
     /// Size of the entries in the open chunk, in bytes.
     chunk_bytes: AtomicU64,
@@ -111,8 +111,8 @@ impl ReplicaState {
         self.committed.load_full()
     }
 
-    /// Returns all ledger secrets, including those of uncommitted rekeys, on which the next transaction may depend.
-    /// Select one by seqno.
+    /// Returns all ledger secrets, including secrets from uncommitted rekeys, on which the next transaction may depend.
+    /// Callers should select a secret by seqno.
     pub(crate) fn secrets(&self) -> Arc<LedgerSecrets> {
         self.secrets.load_full()
     }
@@ -122,7 +122,7 @@ impl ReplicaState {
         self.secrets.store(Arc::new(secrets));
     }
 
-    /// Returns the private tables that a recovery still has to restore; `None` otherwise.
+    /// Returns the private tables that disaster recovery has yet to restore, if any.
     pub(crate) fn missing_private(&self) -> Option<Arc<MissingPrivate>> {
         self.missing_private.load_full()
     }
@@ -183,7 +183,7 @@ impl ReplicaState {
         self.history.write().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
-    /// Records the watched keys that a transaction writes, until it is committed.
+    /// Buffers a transaction's writes to watched keys until the transaction is committed.
     pub(crate) fn record_pending_writes(&self, seqno: u64, writes: &WriteSet) {
         let mut pending_writes = None;
         for (map, key) in history_index::watched_keys(writes) {
@@ -197,7 +197,7 @@ impl ReplicaState {
         lock(&self.in_flight).push_back(batch);
     }
 
-    /// Removes and returns the in-flight batch that starts at `first`, if this node has sealed it.
+    /// Removes and returns the in-flight batch that starts at `first`, if this node sealed that batch.
     pub(crate) fn pop_in_flight(&self, first: TxId) -> Option<InFlightBatch> {
         let mut in_flight = lock(&self.in_flight);
         if in_flight.front()?.first == first {
@@ -207,24 +207,24 @@ impl ReplicaState {
         }
     }
 
-    /// Watches the last committed seqno.
+    /// Subscribes to the last committed seqno.
     pub(crate) fn watch_committed(&self) -> watch::Receiver<u64> {
         self.published.subscribe()
     }
 
-    /// Starts a new chunk in the history index, and has the complete one indexed on disk.
+    /// Starts a new chunk in the history index, and wakes the indexer to write the completed chunk's index file.
     pub(crate) fn chunk_completed(&self) {
         self.history_mut().start_chunk();
         self.index.get().into_iter().for_each(|index| index.wake(self));
     }
 
-    /// Fails all transactions in flight by dropping their channels.
+    /// Fails all in-flight transactions by dropping their response channels.
     pub(crate) fn fail_in_flight(&self) {
         lock(&self.in_flight).clear();
     }
 
-    /// Discards uncommitted changes after this node has lost leadership. Some of them may still be committed; they then
-    /// arrive as a replicated batch.
+    /// Discards uncommitted changes after this node has lost leadership. Some of the changes may still be committed, in
+    /// which case they arrive in a replicated batch.
     pub(crate) fn discard_uncommitted(&self) {
         for (tx_id, answer) in lock(&self.in_flight).drain(..).flat_map(|batch| batch.answers) {
             let wrong = failpoints::active(Failpoint::AcknowledgedOnLeadershipLoss).then_some(tx_id);
@@ -240,19 +240,20 @@ impl ReplicaState {
         self.snapshots.cancel_announcement();
     }
 
-    /// Discards the secrets of uncommitted rekeys. Those that this node got when it joined are of committed ones, even if
-    /// its ledger does not reach them yet.
+    /// Discards the secrets of uncommitted rekeys. Secrets that this node received when it joined are retained, because
+    /// their rekeys are committed even if the local ledger has not reached them yet.
     fn discard_secrets(&self) {
         let next = self.committed().state.tx_id().seqno + 1;
         let mut kept = self.secrets().up_to(next);
         for later in self.given_secrets.iter().filter(|secret| secret.version() > next) {
-            // The versions ascend, so this cannot fail.
+            // The push cannot fail, because the versions are ascending.
             let _ = kept.push(later.version(), later.key().clone());
         }
         self.set_secrets(kept);
     }
 
-    /// Publishes a committed state to readers, and returns the previous one. [`Self::notify_watchers`] must follow.
+    /// Publishes a committed state to readers, and returns the previous state. The caller must call
+    /// [`Self::notify_watchers`] afterwards.
     pub(crate) fn publish(&self, committed: Arc<CommittedState>) -> Arc<CommittedState> {
         let last = committed.state.tx_id().seqno;
         let mut pending_writes = lock(&self.pending_writes);
@@ -272,7 +273,8 @@ impl ReplicaState {
         self.committed.swap(committed)
     }
 
-    /// Notifies those who wait for a transaction. They are less urgent than the clients whose transactions were committed.
+    /// Notifies tasks that are waiting for a seqno to commit. This is a separate step, because responding to the
+    /// clients of the committed transactions is more urgent.
     pub(crate) fn notify_watchers(&self) {
         self.published.send_replace(self.committed().state.tx_id().seqno);
     }
@@ -280,7 +282,7 @@ impl ReplicaState {
 
 // Counters.
 
-/// Counters of the commit thread, which is their only writer.
+/// Commit statistics, which only the commit thread updates.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     transactions: AtomicU64,
@@ -314,15 +316,15 @@ impl Counters {
     }
 }
 
-/// Counters since the start of a replica.
+/// Commit statistics accumulated since the replica started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CommitStats {
-    /// Committed transactions, without signatures.
+    /// Number of committed transactions, excluding signature transactions.
     pub transactions: u64,
-    /// Transactions rejected because of a conflict.
+    /// Number of transactions rejected because of a conflict.
     pub conflicts: u64,
-    /// Committed batches by size. Each batch is counted once, at the smallest bound in [`BATCH_SIZE_BUCKETS`] that
-    /// holds it.
+    /// Histogram of committed batch sizes. Each batch is counted once, in the smallest [`BATCH_SIZE_BUCKETS`] bucket
+    /// that fits it.
     pub batches: [u64; BATCH_SIZE_BUCKETS.len()],
 }
 

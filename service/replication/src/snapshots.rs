@@ -1,46 +1,47 @@
-//! Snapshots of the state, from which a restart can begin. Format and file names are CCF's ([`ledger::snapshot`]).
+//! State snapshots, from which a node can restart. The format and file names follow CCF ([`ledger::snapshot`]).
 //!
 //! # Writing a snapshot
 //!
-//! A snapshot is due after a batch if a transaction requests it, or if at least `tx_count` transactions *and* as many
-//! bytes as the last snapshot have been written since that one (D34). That batch ends its chunk file, so a restart from
-//! the snapshot begins at the start of a chunk. The state is immutable and shared, so the commit thread only passes a
-//! reference. A background thread
+//! A snapshot is due after a batch if a transaction requests it, or if the ledger has grown since the last snapshot by
+//! at least `tx_count` transactions *and* by at least that snapshot's size (D34). The batch then ends its chunk file,
+//! so that a restart from the snapshot begins at a chunk boundary. The state is immutable and shared, so the commit
+//! thread only passes on a reference. A background thread then:
 //!
-//! 1. writes the state to a file whose name does not begin with `snapshot_` yet,
-//! 2. commits the *evidence*, a transaction that claims the digest of the file, like any other transaction,
-//! 3. appends the receipt of the evidence, syncs the file and renames it.
+//! 1. writes the state to a file whose name does not yet start with `snapshot_`;
+//! 2. commits the *evidence*, an ordinary transaction whose claim is the file's digest;
+//! 3. appends the evidence's receipt, syncs the file and renames it.
 //!
-//! The next start removes unfinished files. One snapshot is written at a time; of the requests that arrive meanwhile,
-//! the latest one is kept.
+//! Unfinished files are deleted at the next startup. Only one snapshot is written at a time. If several requests arrive
+//! in the meantime, only the latest is retained.
 //!
 //! The other nodes write the same snapshots ([`SnapshotCopies`]) once they have applied the evidence, and compare the
 //! digest.
 //!
 //! # Failures
 //!
-//! No committed transaction depends on a snapshot. If the disk fails, the snapshot is abandoned, logged and counted,
-//! and retried `tx_count` transactions later. This includes a failed sync, after which the content of the file is
-//! undefined: it is never renamed, and the next attempt writes a new file from memory. Evidence without a file is
+//! No committed transaction depends on a snapshot. On a disk error, the snapshot is abandoned, logged and counted, and
+//! is retried `tx_count` transactions later. This includes a failed sync, which leaves the file's contents undefined.
+//! Such a file is never renamed, and the next attempt writes a new file from memory. Evidence without a file is
 //! harmless.
 //!
-//! The oldest files are removed once there are more than `max_files`, if that is set. The newest one is enough for a start.
+//! If `max_files` is set, the oldest files are deleted once there are more than that. Startup only needs the newest
+//! file.
 //!
-//! The host can modify the file at any time. The claimed digest is computed from the bytes as they are generated, never
-//! from bytes that were read back, and [`ledger::snapshot::restore`] verifies it.
+//! The host can modify the file at any time. The claimed digest is therefore computed from the bytes as they are
+//! generated, never from bytes read back from disk, and [`ledger::snapshot::restore`] verifies it.
 //!
 //! # Starting from a snapshot
 //!
-//! A start uses the newest complete file. Its receipt must verify with the service certificate, its digest must be the
-//! claimed one, and it must decrypt with the ledger secret of its seqno. The ledger after it is replayed as usual, with
-//! each signature checked against the Merkle tree that the snapshot started. The ledger must also contain the evidence,
-//! which was durable before the file was renamed.
+//! Startup uses the newest complete file. The file's receipt must verify against the service certificate, its digest
+//! must match the claimed digest, and it must decrypt with the ledger secret for its seqno. The rest of the ledger is
+//! replayed as usual, with each signature checked against the Merkle tree restored from the snapshot. The ledger must
+//! also contain the evidence, which was durable before the file was renamed.
 //!
-//! After a recovery, the receipt of an earlier snapshot is from an earlier identity of the service; the evidence in the
-//! ledger proves the file.
+//! After disaster recovery, an older snapshot's receipt is signed by a previous service identity. In that case, the
+//! evidence in the ledger authenticates the file.
 //!
-//! So a snapshot from a fork is detected, and a snapshot newer than the ledger reveals a rollback. No crash causes
-//! either, so the start fails and names the file.
+//! These checks detect a snapshot from a fork, and a snapshot that is newer than the ledger reveals a rollback. A crash
+//! cannot cause either, so startup fails and reports the file.
 
 mod load;
 mod queue;
@@ -71,24 +72,26 @@ pub use queue::SnapshotStatus;
 pub(crate) use queue::{SnapshotEvidence, SnapshotJob, SnapshotQueue};
 pub(crate) use writer::{SnapshotWriter, prepare_directory, remove_old};
 
-/// Number of states that are kept until their snapshot is announced. They share all values that did not change in
-/// between, so each takes less memory than a chunk.
+/// Maximum number of states that a follower retains while waiting for the leader's snapshot evidence. The states share
+/// all unchanged values, so each takes less memory than a chunk.
 const MAX_KEPT: usize = 8;
 
 /// Location and frequency of snapshots.
 #[derive(Debug, Clone)]
 pub struct SnapshotOptions {
-    /// Directory for new snapshots, which is also read.
+    /// Directory to which new snapshots are written, and from which snapshots are also loaded.
     pub directory: PathBuf,
-    /// Further directory that is only read.
+    /// An additional directory from which snapshots are loaded but to which none are written.
     pub read_only_directory: Option<PathBuf>,
     /// Minimum number of transactions between two snapshots.
     pub tx_count: u64,
-    /// Number of complete snapshots that stay in `directory`: older ones are removed. `None` keeps all.
+    /// Maximum number of complete snapshots to retain in `directory`. Older snapshots are deleted. `None` retains all
+    /// snapshots.
     pub max_files: Option<NonZeroUsize>,
-    /// Whether the receipt of a snapshot is a COSE message, and not JSON. The first releases read JSON only.
+    /// Whether to store a snapshot's receipt as a COSE message instead of JSON. The earliest cgs versions can only read
+    /// JSON.
     pub cose_receipts: bool,
-    /// Service certificate, with which the evidence is verified.
+    /// The service certificate, used to verify snapshot evidence.
     pub service_certificate: Certificate,
 }
 
@@ -99,12 +102,12 @@ pub(crate) struct SnapshotSetup {
     pub(crate) background: Background,
     /// Snapshot from which the ledger was loaded.
     pub(crate) base: Option<BaseSnapshot>,
-    /// Size of the entries after it.
+    /// Total size of the ledger entries after `base`, in bytes.
     pub(crate) bytes_since: u64,
 }
 
 impl SnapshotSetup {
-    /// Returns the status before this start.
+    /// Returns the initial snapshot status, based on the snapshot loaded at startup.
     pub(crate) fn status(&self) -> SnapshotStatus {
         let (last, bytes) = self.base.as_ref().map(|base| (base.name, base.bytes)).unzip();
         SnapshotStatus {
@@ -114,7 +117,7 @@ impl SnapshotSetup {
         }
     }
 
-    /// Starts the writer and returns the schedule, with the thread of the writer if it has one.
+    /// Starts the snapshot writer. Returns the schedule, and the writer's thread if it runs on a dedicated thread.
     pub(crate) fn start(
         self,
         queue: &Arc<SnapshotQueue>,
@@ -150,22 +153,23 @@ impl SnapshotSetup {
     }
 }
 
-// When snapshots are due.
+// Snapshot scheduling.
 
 /// Decides on the commit thread when snapshots are due.
 pub(crate) struct SnapshotSchedule {
     queue: Arc<SnapshotQueue>,
     tx_count: u64,
-    /// Seqno of the last requested snapshot, whether it succeeded or not.
+    /// Seqno of the last requested snapshot, whether or not it succeeded.
     last: u64,
-    /// Bytes of ledger since then.
+    /// Bytes appended to the ledger since the last requested snapshot.
     bytes_since: u64,
     /// Writer to run on the commit thread, if there is no separate thread.
     inline_writer: Option<Arc<SnapshotWriter>>,
 }
 
 impl SnapshotSchedule {
-    /// Continues after the snapshot at `last` (0 for none), since which the ledger has grown by `bytes_since`.
+    /// Creates a schedule whose last snapshot was at seqno `last` (0 if none). The ledger has since grown by
+    /// `bytes_since` bytes.
     pub(crate) fn new(queue: Arc<SnapshotQueue>, tx_count: u64, last: u64, bytes_since: u64) -> Self {
         Self {
             queue,
@@ -184,8 +188,9 @@ impl SnapshotSchedule {
         }
     }
 
-    /// Returns whether a snapshot is due after the batch that ends with `seqno`. Unless explicitly requested, it waits
-    /// until the previous one is complete, and is not due after a batch with only the evidence of another snapshot.
+    /// Returns whether a snapshot is due after the batch that ends at `seqno`. An explicitly requested snapshot is
+    /// always due. Otherwise, no snapshot is due while the previous snapshot is still being written, or after a batch
+    /// that contains only snapshot evidence.
     pub(crate) fn is_due(&self, seqno: u64, is_requested: bool, is_evidence_only: bool) -> bool {
         if is_requested {
             return true;
@@ -199,7 +204,7 @@ impl SnapshotSchedule {
         self.bytes_since = self.bytes_since.saturating_add(bytes as u64);
     }
 
-    /// Continues after the last snapshot that this node has copied from earlier leaders.
+    /// Advances the schedule to the last snapshot that this node copied from a previous leader.
     pub(crate) fn continue_after_copies(&mut self) {
         let copied = self.queue.status().last.map_or(0, |name| name.seqno);
         if copied > self.last {
@@ -217,7 +222,7 @@ impl SnapshotSchedule {
         (self.last, self.bytes_since) = (seqno, 0);
     }
 
-    /// Returns the part that copies the snapshots of other leaders.
+    /// Creates the [`SnapshotCopies`] that reproduces other leaders' snapshots on this node.
     pub(crate) fn copies(&self) -> SnapshotCopies {
         SnapshotCopies::new(self.queue.clone(), self.inline_writer())
     }
@@ -228,13 +233,13 @@ impl SnapshotSchedule {
     }
 }
 
-// Snapshots of the leader, which this node writes as well.
+// Local copies of the leader's snapshots.
 
-/// Writes the snapshots of the leader on this node as well.
+/// Reproduces the leader's snapshots on this node.
 ///
-/// The leader takes them at the end of chunks, and commits the evidence later. So this node keeps the state at the last
-/// ends. The content of a snapshot is a function of the state, so all nodes write the same bytes; a difference reveals that
-/// their states diverge.
+/// The leader takes snapshots at chunk boundaries and commits their evidence later, so this node retains its state at
+/// the most recent chunk boundaries. A snapshot's contents depend only on the state, so all nodes write the same bytes.
+/// Any difference shows that their states have diverged.
 pub(crate) struct SnapshotCopies {
     queue: Arc<SnapshotQueue>,
     /// Writer to run on the current thread, if there is no separate thread.
@@ -251,7 +256,7 @@ impl SnapshotCopies {
         }
     }
 
-    /// Keeps the state at the end of a chunk.
+    /// Retains the state at a chunk boundary, in case the leader commits snapshot evidence for it.
     pub(crate) fn keep(&self, job: SnapshotJob) {
         let mut kept = lock(&self.kept);
         if kept.len() >= MAX_KEPT {
@@ -260,12 +265,12 @@ impl SnapshotCopies {
         kept.push_back(job);
     }
 
-    /// Discards all states, because this node was elected and takes snapshots itself.
+    /// Discards all retained states, because this node has become leader and takes its own snapshots.
     pub(crate) fn clear(&self) {
         lock(&self.kept).clear();
     }
 
-    /// Writes the snapshot whose evidence a transaction from `first` on has added to the state, if there is one.
+    /// If a transaction at or after seqno `first` added snapshot evidence to `state`, writes the matching snapshot.
     pub(crate) fn write_announced(&self, state: &State, first: u64) {
         let Some(stored) = state.get(tables::SNAPSHOT_EVIDENCE, &UNIT_KEY) else {
             return;

@@ -1,4 +1,4 @@
-//! Applies committed batches on this node, and describes its state to openraft as a snapshot.
+//! Applies committed batches on this node, and presents the node's state to openraft as a Raft snapshot.
 
 mod applier;
 
@@ -27,11 +27,11 @@ pub(crate) use applier::Applier;
 
 type Failure = StorageError<u64>;
 
-/// The raft state machine: appends committed batches to the ledger files and publishes the resulting state.
+/// The Raft state machine, which appends committed batches to the ledger files and publishes the resulting state.
 ///
-/// Its raft snapshot is not a copy of the state but a [`Checkpoint`]: complete, synced chunk files contain all
-/// transactions up to a seqno, so the raft log can be purged up to it. Another node gets only the position of that end;
-/// it has fetched the chunk files that it lacks ([`catch_up`](crate::catch_up)) before openraft installs the snapshot.
+/// Its Raft snapshot is a [`Checkpoint`] rather than a copy of the state. Complete, synced chunk files contain all
+/// transactions up to some seqno, so the Raft log can be purged up to that point. A peer receives only this position,
+/// and fetches any missing chunk files ([`catch_up`](crate::catch_up)) before openraft installs the snapshot.
 #[derive(Clone)]
 pub(crate) struct StateMachine {
     applier: Arc<Mutex<Applier>>,
@@ -158,14 +158,14 @@ fn snapshot(checkpoint: Checkpoint) -> Option<Snapshot<TypeConfig>> {
     })
 }
 
-/// Content of a raft snapshot for another node.
+/// The payload of a Raft snapshot sent to another node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SnapshotContent {
     /// Last seqno of the complete chunk files that the receiver needs.
     pub(crate) seqno: u64,
-    /// Merkle root over all transactions up to it.
+    /// Merkle root over all transactions up to `seqno`.
     root: Option<Digest>,
-    /// ID of the sender, which has these files.
+    /// Node ID of the sender, from which the chunk files can be fetched.
     pub(crate) node: String,
 }
 
@@ -186,7 +186,7 @@ impl SnapshotContent {
     }
 
     fn to_bytes(&self) -> Vec<u8> {
-        // The fields always have a JSON form.
+        // Serialising these fields to JSON cannot fail.
         serde_json::to_vec(self).unwrap_or_default()
     }
 

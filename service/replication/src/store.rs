@@ -1,4 +1,4 @@
-//! The ledger directory, with chunk files only.
+//! The ledger directory, which contains only chunk files.
 
 mod reader;
 
@@ -24,29 +24,29 @@ use crate::{
 };
 pub(crate) use reader::{ChunkFile, EntryReader, FileCursor};
 
-/// Bytes in the open chunk after which they are written to the disk, so that clients do not wait for all of them when the chunk
-/// is complete.
+/// Number of bytes appended to the open chunk after which they are flushed to disk. This saves clients from waiting for
+/// the whole chunk to be written when it is completed.
 const FLUSH_BYTES: usize = 1 << 20;
 
-/// Writes the ledger directory.
+/// Writes the chunk files in the ledger directory.
 ///
-/// Entries are not synced one by one: until their chunk is complete they are also in the raft log. So a restart
-/// rewrites the open chunk from the raft log, after checking that the existing file does not contradict it. No file is
-/// written before [`LedgerStore::write_rebuilt`].
+/// Entries are not synced individually, because they are also in the Raft log until their chunk is complete. A restart
+/// therefore rewrites the open chunk from the Raft log, after checking that the existing file does not contradict the
+/// log. No file is written before [`LedgerStore::write_rebuilt`] is called.
 ///
-/// During a recovery the names of new files end with `.recovery`, until [`LedgerStore::end_recovery`].
+/// During disaster recovery, new files have the suffix `.recovery` until [`LedgerStore::end_recovery`] is called.
 pub(crate) struct LedgerStore {
     disk: Arc<dyn Disk>,
     directory: PathBuf,
     reader: EntryReader,
     complete: Vec<ChunkName>,
-    /// Open chunk files of the previous process, by first seqno.
+    /// Contents of the open chunk files left by the previous process, keyed by first seqno.
     leftovers: BTreeMap<u64, Vec<u8>>,
-    /// Files of a recovery that another process abandoned.
+    /// Chunk files from a recovery that a previous process abandoned.
     abandoned: Vec<ChunkName>,
     /// Chunks rebuilt from the raft log.
     rebuilt: RebuiltChunks,
-    /// Whether the ledger is still being loaded, so that no file may be written.
+    /// Whether the ledger is still being loaded, during which no file may be written.
     is_loading: bool,
     /// Whether a recovery is in progress.
     is_recovering: bool,
@@ -56,8 +56,8 @@ pub(crate) struct LedgerStore {
 }
 
 impl LedgerStore {
-    /// Lists the directory, which may not exist yet. Ignores files that do not belong to a ledger. Files of a recovery
-    /// belong to it if `secrets` contains the ledger secret with which that recovery started.
+    /// Opens the ledger directory, which need not exist yet. Files that are not part of a ledger are ignored.
+    /// `.recovery` files are included only if `secrets` contains the ledger secret with which that recovery started.
     pub(crate) fn open(disk: Arc<dyn Disk>, directory: PathBuf, secrets: &LedgerSecrets) -> Result<Self> {
         let names = if disk.exists(&directory)? {
             disk.list(&directory)?
@@ -98,7 +98,7 @@ impl LedgerStore {
         })
     }
 
-    /// Marks new files as part of a recovery.
+    /// Enters recovery mode, in which new files have the suffix `.recovery`.
     pub(crate) fn start_recovery(&mut self) {
         (self.is_loading, self.is_recovering) = (false, true);
     }
@@ -108,7 +108,7 @@ impl LedgerStore {
         self.is_recovering
     }
 
-    /// Removes the suffix `.recovery` of all files, because the recovered service is open.
+    /// Removes the `.recovery` suffix from all files. Called once the recovered service is open.
     pub(crate) fn end_recovery(&mut self) -> Result {
         self.is_recovering = false;
         let mut names = self.reader.names.write().unwrap_or_else(PoisonError::into_inner);
@@ -136,7 +136,6 @@ impl LedgerStore {
         Ok(())
     }
 
-    /// Returns the ledger directory.
     pub(crate) fn directory(&self) -> &Path {
         &self.directory
     }
@@ -146,7 +145,6 @@ impl LedgerStore {
         self.complete.iter().copied()
     }
 
-    /// Returns whether there are no chunks.
     pub(crate) fn is_empty(&self) -> bool {
         self.complete.is_empty() && self.leftovers.is_empty()
     }
@@ -156,7 +154,7 @@ impl LedgerStore {
         self.reader.read_chunk(name)
     }
 
-    /// Returns a reader for single entries, which can be used while the store writes.
+    /// Returns a reader for individual entries, which can be used concurrently with writes to the store.
     pub(crate) fn reader(&self) -> &EntryReader {
         &self.reader
     }
@@ -166,7 +164,7 @@ impl LedgerStore {
         self.writer.as_ref().map_or(0, |writer| writer.len() - CHUNK_HEADER_LEN)
     }
 
-    /// Returns where the next transaction, `seqno`, starts.
+    /// Returns the chunk file position at which the next transaction, `seqno`, will start.
     pub(crate) fn next_position(&self, seqno: u64) -> ChunkPosition {
         let open = self.writer.as_ref().map(|writer| ChunkPosition {
             start: writer.start(),
@@ -175,7 +173,7 @@ impl LedgerStore {
         open.unwrap_or(ChunkPosition::start_of(seqno))
     }
 
-    /// Appends entries, the first of which is `seqno`, and returns the offset at which they start.
+    /// Appends entries starting at `seqno`, and returns the file offset at which they start.
     pub(crate) fn append(&mut self, seqno: u64, entries: &[u8]) -> Result<u64> {
         if self.is_loading {
             return Ok(self.rebuilt.append(seqno, entries));
@@ -196,7 +194,7 @@ impl LedgerStore {
         Ok(offset)
     }
 
-    /// Completes the open chunk, which ends with `last`. It is durable when this returns.
+    /// Completes the open chunk, which ends at seqno `last`. The chunk is durable when this returns.
     pub(crate) fn complete(&mut self, last: u64) -> Result {
         if self.is_loading {
             self.rebuilt.complete(last);
@@ -215,7 +213,8 @@ impl LedgerStore {
         Ok(())
     }
 
-    /// Checks that leftover files agree with the raft log, once that has been replayed up to `last`.
+    /// Checks that the leftover open chunk files agree with the Raft log. The log must already have been replayed up to
+    /// seqno `last`.
     pub(crate) fn check_rebuilt(&self, last: u64) -> Result {
         for (start, leftovers) in &self.leftovers {
             match self.rebuilt.0.iter().find(|chunk| chunk.start == *start) {
@@ -281,17 +280,17 @@ impl LedgerStore {
     }
 }
 
-/// A position in the chunk files, which is the same on all nodes.
+/// A position in the chunk files. Positions are identical on all nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ChunkPosition {
     /// First seqno of the chunk.
     pub(crate) start: u64,
-    /// Offset in its file.
+    /// Byte offset in the chunk file.
     pub(crate) offset: u64,
 }
 
 impl ChunkPosition {
-    /// Returns the position of the first entry of a chunk.
+    /// Returns the position of the first entry in the chunk that starts at seqno `start`.
     pub(crate) fn start_of(start: u64) -> Self {
         Self {
             start,
@@ -300,11 +299,10 @@ impl ChunkPosition {
     }
 }
 
-/// Chunks rebuilt from the raft log or an open chunk file, not written yet.
+/// Chunks that have been rebuilt in memory from the Raft log or an open chunk file, but not yet written.
 #[derive(Default)]
 pub(crate) struct RebuiltChunks(pub(crate) Vec<RebuiltChunk>);
 
-/// A rebuilt chunk.
 pub(crate) struct RebuiltChunk {
     pub(crate) start: u64,
     pub(crate) entries: Vec<u8>,
@@ -313,7 +311,7 @@ pub(crate) struct RebuiltChunk {
 }
 
 impl RebuiltChunks {
-    /// Appends entries, the first of which is `seqno`, and returns the offset at which they start in their file.
+    /// Appends entries starting at `seqno`, and returns the offset at which they will start in their chunk file.
     pub(crate) fn append(&mut self, seqno: u64, entries: &[u8]) -> u64 {
         match self.0.last_mut().filter(|chunk| chunk.end.is_none()) {
             Some(chunk) => {
@@ -332,7 +330,7 @@ impl RebuiltChunks {
         }
     }
 
-    /// Completes the open chunk, if there is one, which ends with `last`.
+    /// Marks the open chunk, if any, as complete with last seqno `last`.
     pub(crate) fn complete(&mut self, last: u64) {
         self.0
             .last_mut()
@@ -342,7 +340,8 @@ impl RebuiltChunks {
     }
 }
 
-/// Returns the chunks in a ledger directory, in order. Ignores files that do not belong to a ledger.
+/// Returns the chunks among a ledger directory's file `names`, in order. Files that are not part of a ledger are
+/// ignored.
 pub(crate) fn sequence(directory: &Path, names: &[String], recovery: bool) -> Result<Vec<ChunkName>> {
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let strays = chunk::strays(&names);
@@ -368,8 +367,8 @@ fn chunks_of_recoveries(names: &[String]) -> Vec<ChunkName> {
     names
 }
 
-/// Renames chunk files so that no reader considers them any more. The last one is renamed first, and each name is synced
-/// before the next one, because a gap between the remaining files would look like a lost file.
+/// Renames chunk files so that all readers ignore them. Files are renamed last to first, with a directory sync after
+/// each, because a gap between the remaining files would look like a lost file.
 pub(crate) fn ignore(disk: &dyn Disk, directory: &Path, names: &[ChunkName]) -> Result {
     for name in names.iter().rev() {
         rename(disk, directory, *name, ChunkName { ignored: true, ..*name })?;
@@ -378,13 +377,13 @@ pub(crate) fn ignore(disk: &dyn Disk, directory: &Path, names: &[ChunkName]) -> 
     Ok(())
 }
 
-/// Renames a chunk file. The caller syncs the directory.
+/// Renames a chunk file. The caller must sync the directory.
 pub(crate) fn rename(disk: &dyn Disk, directory: &Path, from: ChunkName, to: ChunkName) -> Result<(), DiskError> {
     disk.rename(&directory.join(from.to_string()), &directory.join(to.to_string()))
 }
 
-/// Creates a directory if it does not exist. Its name is synced in either case, because the start that created it may
-/// have been killed before.
+/// Creates a directory if it does not exist. The parent directory is always synced, because a previous process may have
+/// been killed between creating and syncing the directory.
 pub(crate) fn ensure_directory(disk: &dyn Disk, path: &Path) -> Result {
     if !disk.exists(path)? {
         disk.create_dir(path)?;
@@ -392,8 +391,8 @@ pub(crate) fn ensure_directory(disk: &dyn Disk, path: &Path) -> Result {
     Ok(disk.sync_dir(disk::parent(path), "name of a directory")?)
 }
 
-/// Error for a chunk file with an end in its name that is not marked as committed. Only complete, committed chunks get
-/// an end.
+/// Creates the error for a chunk file whose name has an end seqno but no `.committed` suffix. Only complete, committed
+/// chunks have an end seqno in their name.
 fn unexpected_end(name: ChunkName) -> LedgerError {
     LedgerError::Differs {
         field: "name of a chunk file",

@@ -1,4 +1,4 @@
-//! Transactions on their way: submitted, pending, committed.
+//! Types for each stage of a transaction, from submission to commit.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,19 +10,20 @@ use tokio::sync::oneshot;
 
 use crate::{SubmitError, private_tables::PrivateTables};
 
-/// Estimated memory of a transaction in addition to its writes: read set and response channel.
+/// Estimated memory, in bytes, that a transaction uses for its read set and response channel.
 const OVERHEAD: usize = 1 << 10;
 
-/// Transactions that wait for the commit thread.
+/// Limit on the transactions queued for the commit thread.
 pub const PENDING: Limit = Limit::slots("pending transactions", 4096).and_bytes(128 << 20);
 
-/// Beyond these, those with [precedence](PendingTransaction::with_precedence) and requests for an exclusive slot, so that a flood of
-/// ordinary transactions does not keep members from governing. The bytes are more than the largest transaction takes.
+/// Additional queue capacity reserved for transactions with [precedence](PendingTransaction::with_precedence) and for
+/// exclusive slot requests, so that a flood of ordinary transactions cannot block governance. The byte limit is large
+/// enough for the largest possible transaction.
 pub const PENDING_GOVERNANCE: Limit = Limit::slots("pending governance transactions", 256).and_bytes(64 << 20);
 
-/// A finished transaction, ready to be submitted: its read set, its write set, and the encoded writes.
+/// A transaction that is ready to be submitted, consisting of its read set, its write set and the encoded writes.
 ///
-/// The writes are encoded here, on the caller's thread, to relieve the commit thread.
+/// The writes are encoded on the caller's thread to take load off the commit thread.
 pub struct PendingTransaction {
     pub(crate) reads: ReadSet,
     pub(crate) writes: WriteSet,
@@ -30,21 +31,21 @@ pub struct PendingTransaction {
     pub(crate) claims_digest: Digest,
     pub(crate) chunk_after: bool,
     pub(crate) snapshot: bool,
-    /// Whether it is the evidence of a snapshot, which must not trigger another snapshot.
+    /// Whether this transaction is snapshot evidence, which must not trigger another snapshot.
     pub(crate) is_evidence: bool,
     pub(crate) next_secret: Option<AesKey>,
     precedence: bool,
 }
 
 impl PendingTransaction {
-    /// Creates a transaction from the read and write set of `tx`.
+    /// Creates a pending transaction from the read set and write set of `tx`.
     #[must_use]
     pub fn new(tx: Tx, claims_digest: Digest) -> Self {
         let (reads, writes) = tx.into_parts();
         Self::of(reads, writes, claims_digest)
     }
 
-    /// Creates the evidence of a snapshot with this digest.
+    /// Creates the evidence transaction for the snapshot with the given digest.
     pub(crate) fn evidence(writes: WriteSet, digest: Digest) -> Self {
         Self {
             is_evidence: true,
@@ -67,15 +68,15 @@ impl PendingTransaction {
         }
     }
 
-    /// Ends the chunk file after the signature of this transaction.
+    /// Requests that the chunk file ends after the signature that covers this transaction.
     #[must_use]
     pub fn with_chunk_after(mut self) -> Self {
         self.chunk_after = true;
         self
     }
 
-    /// Requests a snapshot after the signature of this transaction, if snapshots are enabled. The chunk file ends
-    /// there.
+    /// Requests a snapshot after the signature that covers this transaction, if snapshots are enabled. The chunk file
+    /// also ends at that point.
     #[must_use]
     pub fn with_snapshot(mut self) -> Self {
         self.snapshot = true;
@@ -98,28 +99,29 @@ impl PendingTransaction {
         self
     }
 
-    /// Returns whether it reads or writes a private map.
+    /// Returns whether the transaction reads or writes a private map.
     pub(crate) fn uses_private(&self) -> bool {
         let mut written = self.writes.maps().map(|(name, _)| name);
         written.any(|name| !kv::is_public(name)) || self.reads.map_names().into_iter().any(|name| !kv::is_public(name))
     }
 
-    /// Estimates the memory of a queued transaction, whose values exist both as write set and as encoded bytes.
+    /// Estimates the memory that this transaction uses while queued. Its values are held twice, in the write set and in
+    /// encoded form.
     pub(crate) fn memory(&self) -> usize {
         2 * self.domains.entry_len() + OVERHEAD
     }
 }
 
-/// Committed state: signed and durable on a majority. It always ends with a signature transaction.
+/// State that is signed and durable on a majority of the nodes. It always ends with a signature transaction.
 #[derive(Debug, Clone)]
 pub struct CommittedState {
-    /// All maps.
+    /// The contents of all key-value maps.
     pub state: State,
     /// Merkle root over all transactions, including the last signature.
     pub root: Digest,
 }
 
-/// Admits transactions to the queue of the commit thread.
+/// Admission control for the commit thread's queue.
 pub(crate) struct PendingLimits {
     ordinary: Limiter,
     governance: Limiter,
@@ -133,10 +135,10 @@ impl PendingLimits {
         }
     }
 
-    /// Admits a transaction until the permit is dropped.
+    /// Reserves queue capacity for a transaction until the returned permit is dropped.
     ///
     /// # Errors
-    /// [`SubmitError::Busy`]
+    /// Returns [`SubmitError::Busy`] if the queue is full.
     pub(crate) fn admit(&self, transaction: &PendingTransaction) -> Result<Permit, SubmitError> {
         let bytes = u64::try_from(transaction.memory()).unwrap_or(u64::MAX);
         let permit = self.ordinary.admit_bytes(bytes);
@@ -148,10 +150,10 @@ impl PendingLimits {
         permit.map_err(|exceeded| self.busy(exceeded))
     }
 
-    /// Admits a request for an exclusive slot.
+    /// Reserves queue capacity for an exclusive slot request.
     ///
     /// # Errors
-    /// [`SubmitError::Busy`]
+    /// Returns [`SubmitError::Busy`] if the queue is full.
     pub(crate) fn admit_exclusive(&self) -> Result<Permit, SubmitError> {
         self.governance.admit().map_err(|exceeded| self.busy(exceeded))
     }
@@ -165,24 +167,24 @@ impl PendingLimits {
 
 // Requests to the commit thread.
 
-/// Upper bound for the time that an [`ExclusiveSlot`] can be held.
+/// Maximum time for which an [`ExclusiveSlot`] can be held.
 pub const MAX_SLOT_HOLD: Duration = Duration::from_secs(10);
 
-/// Maximum size of a transaction, in bytes of ledger.
+/// Maximum size of a transaction's ledger entry, in bytes.
 const MAX_TRANSACTION_BYTES: usize = 16 << 20;
 
 pub(crate) type Responder = oneshot::Sender<Result<TxId, SubmitError>>;
 
-/// A transaction with the channel for its outcome.
+/// A transaction and the channel on which its outcome is sent.
 pub(crate) struct Submission {
     pub(crate) transaction: PendingTransaction,
     pub(crate) answer: Responder,
-    /// Capacity that it occupies while it is queued; `None` where another bound applies.
+    /// The queue capacity reserved for this submission, or `None` if a different limit applies.
     pub(crate) permit: Option<Permit>,
 }
 
 impl Submission {
-    /// Creates a submission and the receiver of its outcome. Fails if the transaction exceeds the maximum size.
+    /// Creates a submission and a receiver for its outcome. Fails if the transaction exceeds the maximum size.
     pub(crate) fn new(
         transaction: PendingTransaction,
     ) -> Result<(Self, oneshot::Receiver<Result<TxId, SubmitError>>), SubmitError> {
@@ -202,7 +204,7 @@ impl Submission {
         ))
     }
 
-    /// Attaches the capacity that the submission occupies while it is queued.
+    /// Attaches the permit for the queue capacity that this submission occupies.
     pub(crate) fn with_permit(mut self, permit: Permit) -> Self {
         self.permit = Some(permit);
         self
@@ -215,9 +217,9 @@ pub(crate) enum SequencerRequest {
     Submit(Box<Submission>),
     /// Grant an exclusive slot.
     ExclusiveSlot(SlotRequest),
-    /// Add the private tables of a recovered ledger.
+    /// Add a recovered ledger's private tables to the state.
     AdoptPrivate(Box<PrivateTables>, oneshot::Sender<Result<(), SubmitError>>),
-    /// Complete the requests before this one, then stop.
+    /// Complete all previously queued requests, then stop.
     Stop,
 }
 
@@ -225,15 +227,15 @@ pub(crate) enum SequencerRequest {
 pub(crate) struct SlotRequest {
     pub(crate) grant: oneshot::Sender<Result<ExclusiveSlot, SubmitError>>,
     pub(crate) limit: Duration,
-    /// Capacity that the request occupies while it is queued.
+    /// The queue capacity reserved for this request.
     pub(crate) _permit: Permit,
 }
 
-/// Exclusive right to submit the next transaction. While the slot is held, no other transaction is ordered and none is
-/// in flight.
+/// The exclusive right to submit the next transaction. While the slot is held, no other transaction is ordered or in
+/// flight.
 ///
-/// Creating a proposal needs this under load, because a proposal ID is derived from the Merkle root directly before its
-/// transaction. The slot is released when it is dropped or when its time limit expires.
+/// Creating a proposal under load requires a slot, because the proposal ID is derived from the Merkle root immediately
+/// before its transaction. The slot is released when it is dropped or its time limit expires.
 pub struct ExclusiveSlot {
     committed: Arc<CommittedState>,
     submit: oneshot::Sender<Submission>,
@@ -244,7 +246,7 @@ impl ExclusiveSlot {
         Self { committed, submit }
     }
 
-    /// Returns the state that the next transaction follows.
+    /// Returns the committed state that the slot's transaction will directly follow.
     #[must_use]
     pub fn committed(&self) -> &Arc<CommittedState> {
         &self.committed
@@ -253,7 +255,7 @@ impl ExclusiveSlot {
     /// Submits the transaction and waits until it is signed, durable and committed.
     ///
     /// # Errors
-    /// As [`crate::Replica::submit`]. A conflict can occur only after the time limit has expired.
+    /// Fails in the same cases as [`crate::Replica::submit`]. A conflict can only occur after the slot has expired.
     pub async fn submit(self, transaction: PendingTransaction) -> Result<TxId, SubmitError> {
         let (submission, answer) = Submission::new(transaction)?;
         match self.submit.send(submission) {
@@ -269,16 +271,16 @@ impl ExclusiveSlot {
     }
 }
 
-/// Status of a transaction, as in CCF.
+/// A transaction's status, as defined by CCF.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Status {
-    /// Signed and durable on a quorum: final.
+    /// The transaction is signed and durable on a quorum. This status is final.
     Committed,
-    /// Another transaction has this seqno: final.
+    /// A different transaction has taken this seqno. This status is final.
     Invalid,
-    /// Ordered, but not committed yet.
+    /// The transaction has been ordered but not yet committed.
     Pending,
-    /// Not known to this node.
+    /// This node does not know the transaction.
     Unknown,
 }
 

@@ -1,11 +1,11 @@
-//! Transfer of ledger files between the nodes of a service.
+//! Transfer of ledger files between a service's nodes.
 //!
-//! All nodes have the same bytes in each complete chunk file, so an interrupted transfer continues with any other node at
-//! the same position. A piece is at most [`PIECE`] bytes, and a node answers one request at a time for each connection, so
-//! memory is bounded on both sides.
+//! Complete chunk files are byte-identical on all nodes, so an interrupted transfer can resume at the same position
+//! from any other node. Files are sent in parts of at most [`PIECE`] bytes, and a node serves one request at a time per
+//! connection, so memory use is bounded on both sides.
 //!
-//! The files are read from the disk of the sender, which its host can modify. Nothing depends on that: each entry is
-//! authenticated with its ledger secret, and each signature is compared with the Merkle root.
+//! The files are read from the sender's disk, which its host can modify. The receiver does not rely on them being
+//! intact. It authenticates each entry with its ledger secret, and checks each signature against the Merkle root.
 
 mod source;
 
@@ -25,27 +25,28 @@ use crate::{
 pub(crate) use source::FileSource;
 pub use source::{FetchProgress, fetch_ledger};
 
-/// Maximum size of a piece of a file, in bytes.
+/// Maximum number of file bytes sent in one response.
 const PIECE: u64 = 1 << 20;
 
-/// Maximum size of the entries up to the next signature. It exceeds the largest batch that a leader seals.
+/// Maximum number of bytes buffered while waiting for the next signature. This exceeds the largest batch that a leader
+/// seals.
 const MAX_BATCH: usize = crate::log::MAX_FRAME_BYTES;
 
-// Entries that arrive in pieces.
+// Reassembly of entries.
 
-/// Entries that arrive in pieces.
+/// Reassembles ledger entries from file parts that may split an entry.
 #[derive(Debug, Default)]
 pub(crate) struct EntryBuffer {
     bytes: BytesMut,
-    /// Length of the complete entries at the start that were examined.
+    /// Total length of the complete entries at the start of the buffer that have already been examined.
     complete: usize,
 }
 
 impl EntryBuffer {
-    /// Appends the next piece.
+    /// Appends the next part of the file.
     ///
     /// # Errors
-    /// The entries before it exceed the limit.
+    /// Fails if the data already buffered exceeds the size limit.
     pub(crate) fn push(&mut self, piece: &[u8]) -> Result<(), LedgerError> {
         let value = self.bytes.len() as u64;
         let max = MAX_BATCH as u64;
@@ -60,12 +61,11 @@ impl EntryBuffer {
         Ok(())
     }
 
-    /// Returns whether there are no bytes.
     pub(crate) fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }
 
-    /// Examines the next complete entry, if there is one.
+    /// Returns the next complete entry, if any, and marks it as examined.
     fn examine(&mut self) -> Result<Option<&[u8]>, LedgerError> {
         match entry::split_first(self.bytes.get(self.complete..).unwrap_or_default()) {
             Ok((entry, _)) => {
@@ -77,7 +77,7 @@ impl EntryBuffer {
         }
     }
 
-    /// Removes and returns the entries that were examined.
+    /// Removes and returns the entries that have been examined.
     fn take(&mut self) -> Bytes {
         self.bytes.split_to(std::mem::take(&mut self.complete)).freeze()
     }
@@ -89,7 +89,7 @@ impl EntryBuffer {
     }
 }
 
-/// Splits entries that arrive in pieces into batches that end with a signature.
+/// Splits an incoming stream of entries into batches that each end with a signature.
 #[derive(Debug, Default)]
 pub(crate) struct SignedBatches(pub(crate) EntryBuffer);
 
@@ -115,16 +115,16 @@ fn is_signature(bytes: &[u8]) -> Result<bool, LedgerError> {
 
 // The sender.
 
-/// A response with its piece.
+/// A response header and the file data for its body.
 type FileAnswer = (FileResponse, Bytes);
 
 const UNAVAILABLE: FileAnswer = (FileResponse::Unavailable, Bytes::new());
 
-/// Answers requests of other nodes for ledger files.
+/// Serves ledger files to other nodes.
 #[derive(Clone)]
 pub(crate) struct FileServer {
     chunks: EntryReader,
-    /// Directories of snapshots; `None` if they are disabled.
+    /// The disk and directories that hold snapshots, or `None` if snapshots are disabled.
     snapshots: Option<(Arc<dyn Disk>, SnapshotOptions)>,
     background: Background,
 }
@@ -138,7 +138,6 @@ impl FileServer {
         }
     }
 
-    /// Answers a request.
     pub(crate) async fn answer(&self, request: FileRequest) -> FileAnswer {
         if self.background == Background::Inline {
             return self.read(&request);

@@ -1,4 +1,4 @@
-//! Type configuration of openraft, and the error with which it stops.
+//! openraft type configuration, and access to openraft's fatal error.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use serde::de::{Deserialize, Deserializer, SeqAccess, Visitor};
 use serde::ser::{Serialize, Serializer};
 
 openraft::declare_raft_types!(
-    /// Types of log entries, node IDs and snapshots.
+    /// The types that openraft uses for log entries, node IDs and snapshots.
     pub TypeConfig:
         D = Batch,
         R = (),
@@ -19,7 +19,7 @@ openraft::declare_raft_types!(
         AsyncRuntime = openraft::TokioRuntime,
 );
 
-/// Returns the fatal error that stopped openraft, if it has stopped, and `why` otherwise.
+/// Returns openraft's fatal error if it has stopped, and `why` otherwise.
 pub(crate) fn raft_error(raft: &Raft<TypeConfig>, why: impl ToString) -> String {
     let stopped = raft.metrics().borrow().running_state.clone();
     stopped.map_or_else(|fatal| fatal.to_string(), |()| why.to_string())

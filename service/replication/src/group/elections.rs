@@ -1,8 +1,8 @@
-//! Elections, and the leader's signs of life.
+//! Elections and leader heartbeats.
 //!
-//! A voter that hears no leader for a random time polls the others first. It stands for election only if a majority
-//! hears no leader either and lacks none of its entries. So a node that returns after an interruption does not depose a
-//! healthy leader.
+//! When a voter has not heard from a leader for a randomised timeout, it first polls the other voters (pre-vote). It
+//! starts an election only if a majority has not heard from a leader either and the logs of that majority are no more
+//! up to date than its own. A node that returns after an outage therefore does not depose a healthy leader.
 
 use std::{collections::BTreeSet, sync::atomic::Ordering::Relaxed, time::Duration};
 
@@ -27,25 +27,26 @@ use crate::{
 
 type Metrics = RaftServerMetrics<u64, BasicNode>;
 
-/// The task that holds elections.
+/// State of the task that runs elections.
 pub(super) struct Elections {
     raft: Raft<TypeConfig>,
     links: GroupLinks,
     view: watch::Sender<GroupView>,
     random: u64,
-    /// The last sign of life of a leader, and the time after it after which this node stands for election.
+    /// When the leader was last heard from, and the election timeout that counts from that moment.
     patience: (Instant, Duration),
-    /// Term that this node has seen last, and the earliest time of its next attempt.
+    /// The latest term that this node has seen, and the earliest time for its next election attempt.
     next_attempt: (u64, Instant),
-    /// Term in which this node is the leader.
+    /// The term in which this node is the leader, if any.
     leads: Option<u64>,
-    /// Members that do not answer this node, the leader.
+    /// Members that are not responding while this node is the leader.
     missing: BTreeSet<u64>,
 }
 
 impl Elections {
     pub(super) fn new(raft: Raft<TypeConfig>, links: GroupLinks, view: watch::Sender<GroupView>) -> Self {
-        // The raft IDs of joining nodes are random. Not zero, which a xorshift generator keeps.
+        // Seed from the Raft ID, which is random for joining nodes. The seed must be non-zero, or the xorshift
+        // generator would stay at zero.
         let random = links.id().rotate_left(17) | 1;
         Self {
             raft,
@@ -59,7 +60,7 @@ impl Elections {
         }
     }
 
-    /// Holds elections until openraft ends.
+    /// Runs the election loop until openraft stops.
     pub(super) async fn run(mut self) {
         let mut metrics = self.raft.server_metrics();
         loop {
@@ -74,7 +75,7 @@ impl Elections {
                     None
                 }
             };
-            // Nothing can happen in a group of one, so no timer runs.
+            // A single-node group needs no heartbeats or elections, so skip the timer.
             let pause = pause.filter(|_| has_peers);
             let changed = async { metrics.changed().await.is_ok() };
             let continues = match pause {
@@ -100,8 +101,8 @@ impl Elections {
         });
     }
 
-    /// Pings all members, and falls silent if no majority answers. Returns the time until the next ping; `None` if this
-    /// node is alone.
+    /// Pings all members as the leader, and stops sending if no majority responds. Returns the delay until the next
+    /// ping, or `None` if this node is the only member.
     fn lead(&mut self, now: &Metrics) -> Option<Duration> {
         let term = now.vote.leader_id.term;
         let timing = self.links.timing();
@@ -118,7 +119,8 @@ impl Elections {
         }
         self.links.begin_asking(&members);
         let silence = |id: u64| self.links.silence(id).unwrap_or(Duration::MAX);
-        // This node may be busy, and nobody else can lead in place of the only voter.
+        // Allow this node twice the timeout for its own response, because it may be busy. If it is the only voter, no
+        // other node could take over.
         let own = self.links.id();
         let answered = |id: u64| silence(id) < timing.patience * if id == own { 2 } else { 1 };
         let has_others = now.membership_config.voter_ids().any(|id| id != own);
@@ -141,7 +143,7 @@ impl Elections {
         Some(timing.heartbeat)
     }
 
-    /// Logs which members have stopped answering, or answer again.
+    /// Logs which members have stopped or resumed responding.
     fn report(&mut self, now: &Metrics, missing: BTreeSet<u64>) {
         let node = |id: &u64| {
             now.membership_config
@@ -158,7 +160,7 @@ impl Elections {
         self.missing = missing;
     }
 
-    /// Asks all members, this node included, for a sign of life.
+    /// Pings every member, including this node.
     fn ping(&self, now: &Metrics, term: u64) {
         let own = self.links.id();
         let limit = self.links.timing().patience;
@@ -194,13 +196,13 @@ impl Elections {
         self.missing.clear();
     }
 
-    /// Stands for election if there is no leader. Returns the time until the next attempt.
+    /// Starts an election if there is no leader. Returns the delay until the next attempt.
     async fn follow(&mut self, now: &Metrics) -> Option<Duration> {
         self.stop_leading();
         let term = now.vote.leader_id.term;
         let Timing { heartbeat, patience } = self.links.timing();
         if term > self.next_attempt.0 {
-            // Another node stands for election.
+            // The term has advanced, so another node has started an election. Back off.
             self.next_attempt = (term, Instant::now() + self.draw(heartbeat, patience));
         }
         let last = self.raft.data_metrics().borrow().last_log;
@@ -221,14 +223,14 @@ impl Elections {
             if !self.links.leader_is_gone(now).await {
                 return Some(remaining.min(heartbeat));
             }
-            // The others have noticed it at the same time.
+            // The other nodes notice the leader's absence at the same time, so add jitter.
             sleep(self.draw(Duration::ZERO, heartbeat)).await;
         }
         let wins = failpoints::active(Failpoint::ElectionWithoutPoll) || self.would_win(now).await;
-        // Another node may have been faster meanwhile.
+        // Another node may have started an election during the poll.
         if wins && self.raft.server_metrics().borrow().vote == now.vote {
             tracing::info!(term, "the cluster has no primary; starting an election");
-            // It fails only if openraft has ended, which ends this task, too.
+            // The trigger fails only if openraft has stopped, in which case this task exits too.
             let _ = self.raft.trigger().elect().await;
         }
         let pause = self.draw(heartbeat, patience);
@@ -236,9 +238,9 @@ impl Elections {
         Some(pause)
     }
 
-    /// Asks the other voters whether they would vote for this node.
+    /// Polls the other voters on whether they would vote for this node (pre-vote).
     async fn would_win(&self, now: &Metrics) -> bool {
-        // Does not return while the disk hangs.
+        // This call blocks while the disk hangs, which keeps such a node from starting an election.
         if self.raft.with_raft_state(|_| ()).await.is_err() {
             return false;
         }
@@ -256,7 +258,7 @@ impl Elections {
             .await
     }
 
-    /// Draws a duration between two others.
+    /// Returns a pseudo-random duration between `from` and `to`.
     fn draw(&mut self, from: Duration, to: Duration) -> Duration {
         if failpoints::active(Failpoint::PatienceNotRandom) {
             return to;
@@ -272,10 +274,10 @@ impl Elections {
 }
 
 impl Group {
-    /// Makes this node the leader after `term`, because the leader hands over to it. The others refuse their votes for a
-    /// moment after its last message, so it is repeated.
+    /// Campaigns to succeed the leader of `term`, which is handing over to this node. The election is retried, because
+    /// the other nodes refuse to vote for a short time after the leader's last message.
     pub(super) fn stand(&self, term: u64) {
-        // The message may be repeated. An earlier attempt ends for this one.
+        // Ignore duplicate handover messages. A request for a newer term supersedes an attempt that is still running.
         if self.stands_after.fetch_max(term, Relaxed) >= term {
             return;
         }
@@ -285,8 +287,8 @@ impl Group {
         let mut pause = self.links.timing().heartbeat / 4;
         let links = self.links.clone();
         self.links.runtime().spawn(async move {
-            // The leader that hands over can end the doubts now. Otherwise this node would record a restart of the service. That one
-            // hears from the other voters within a heartbeat.
+            // The outgoing leader can still confirm that no entries were lost, which saves this node from recording a
+            // service restart. The outgoing leader hears from the other voters within one heartbeat.
             while links.is_in_doubt() && begin.elapsed() < links.timing().heartbeat {
                 end_doubt(&raft, &links).await;
                 if links.is_in_doubt() {
@@ -299,11 +301,12 @@ impl Group {
                 if raft.trigger().elect().await.is_err() {
                     break;
                 }
-                // Ends with the election: this node may hand over again at once, and must not stand against its successor.
+                // Stop as soon as a leader is elected. This node may hand over again immediately, and must not campaign
+                // against its own successor.
                 let _ = timeout(pause, metrics.wait_for(has_leader)).await;
                 pause = pause * 3 / 2;
             }
-            // The same leader may ask again.
+            // Reset the term so that the same leader can request another handover.
             let _ = latest.compare_exchange(term, 0, Relaxed, Relaxed);
         });
     }

@@ -1,4 +1,4 @@
-//! Messages to the other nodes of the group.
+//! Messaging between this node and the other nodes in its group.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,57 +28,58 @@ use crate::{
     message::{self, Message, NodeRequest, Part, Response},
 };
 
-/// Minimum and maximum size of a part of a large message, in bytes.
+/// Minimum and maximum size, in bytes, of each part of a large message.
 const PART_BYTES: (usize, usize) = (64 << 10, 1 << 20);
-/// Maximum time to wait for a response before the message is sent again.
+/// Maximum time to wait for a response before resending the message.
 const MAX_WAIT: Duration = Duration::from_secs(8);
-/// Number of failures in a row after which a large message is given up.
+/// Number of consecutive failures after which delivery of a large message is abandoned.
 const MAX_FAILURES: u32 = 25;
 
-/// Rights of this node in its group.
+/// How far a node may participate in its group. A restarted node regains its rights in stages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Seat {
-    /// It asks the others, and neither confirms entries nor votes.
+    /// The node is querying the other nodes. It neither acknowledges entries nor votes.
     Asks,
-    /// It confirms entries, and does not vote.
+    /// The node acknowledges entries but does not vote.
     Receives,
-    /// It does what its membership allows.
+    /// The node participates fully, according to its role in the membership.
     Taken,
 }
 
-/// A node that waits for others before it can go on.
+/// Status of a restarted node that is waiting for other nodes before it can resume.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Returning {
-    /// The voters that have answered lately, with the index of the last entry in their logs.
+    /// The voters that have responded recently, each with the index of its last log entry.
     pub answering: BTreeMap<String, u64>,
-    /// The voters that do not answer.
+    /// The voters that are not responding.
     pub missing: BTreeSet<String>,
-    /// Whether there is a leader, whose log this node receives.
+    /// Whether there is a leader that is replicating its log to this node.
     pub has_leader: bool,
-    /// A node that has committed more than any voter that answers has on its disk. The group does not go on without that.
+    /// A node that has committed transactions which no responding voter has on disk. The group does not resume without
+    /// those transactions.
     pub ahead: Option<NodeAhead>,
 }
 
-/// A node that has committed more than the others have on their disks.
+/// A node that has committed transactions which the other nodes do not have on disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NodeAhead {
-    /// Its node ID.
+    /// ID of the node that is ahead.
     pub node: String,
-    /// The last transaction that it has committed.
+    /// The last transaction that the node has committed.
     pub last: TxId,
 }
 
-/// Another node.
+/// The recipient of a group message.
 #[derive(Debug, Clone)]
 pub(crate) struct Peer {
     pub(super) id: u64,
-    /// Its node ID.
+    /// The peer's node ID, as opposed to its Raft ID.
     pub(super) name: String,
 }
 
-/// Connections of this node to the others. Clones share them.
+/// This node's connections to its peers. Clones share the same state.
 #[derive(Clone)]
 pub(crate) struct GroupLinks(Arc<Inner>);
 
@@ -88,45 +89,47 @@ struct Inner {
     timing: Timing,
     transport: Arc<dyn Transport>,
     runtime: Handle,
-    /// When the last answered message was sent, by raft ID.
+    /// For each Raft ID, the send time of the latest message that the peer responded to.
     answers: Mutex<BTreeMap<u64, Instant>>,
-    /// When this node, the leader, has asked each member for the first time, by raft ID.
+    /// For each Raft ID, when this node first pinged the member as leader.
     asked: Mutex<BTreeMap<u64, Instant>>,
-    /// When the leader gave the last sign of life.
+    /// When this node last heard from the leader.
     heard: Mutex<Instant>,
-    /// Term in which this node is the leader; 0 for none.
+    /// The term in which this node is the leader, or 0 if it is not the leader.
     leads: AtomicU64,
-    /// Whether this node, the leader, gets no answers from a majority.
+    /// Whether this node is a leader that cannot reach a majority.
     is_isolated: watch::Sender<bool>,
-    /// Raft ID of the node that this one, the leader, hands over to, and accepts no transactions meanwhile; 0 for none.
+    /// Raft ID of the node that this leader is handing over to, or 0 if there is no handover. Transactions are rejected
+    /// during a handover.
     successor: AtomicU64,
-    /// Held while the voters change, and while they stay as they are until a new ledger secret is committed.
+    /// Lock held during a voter change, and to freeze the voter set until a new ledger secret is committed.
     voters: Arc<AsyncMutex<()>>,
-    /// Whether this node, the leader, sends nothing, so that the others elect another one.
+    /// Whether this leader has stopped sending so that the other nodes elect a new leader.
     is_mute: AtomicBool,
-    /// Whether another node has told this one, the leader, of a later term.
+    /// Whether a peer has informed this leader of a newer term.
     is_deposed: AtomicBool,
-    /// Whether this node is the only member, and always was.
+    /// Whether this node is, and always has been, the only member.
     is_alone: AtomicBool,
-    /// Number of large messages so far.
+    /// Number of large messages sent so far.
     large: AtomicU64,
-    /// Rights of this node after its process has started again.
+    /// How far this node may participate in the group after a restart.
     seat: Mutex<Seat>,
-    /// Whether the group may go on from the disks of its nodes.
+    /// Whether the group may resume from its nodes' disks.
     may_resume: bool,
-    /// The nodes that this one waits for before it takes its seat.
+    /// The nodes that this node is waiting for before it participates fully again.
     returning: watch::Sender<Option<Returning>>,
-    /// The earliest time at which this node stands for election.
+    /// The earliest time at which this node may start an election.
     stands_from: Mutex<Instant>,
-    /// The end of a longer log, and how long this node votes for no shorter one.
+    /// The last entry of a longer log on another node, and the deadline until which this node refuses to vote for
+    /// shorter logs.
     longest: Mutex<Option<(LogId, Instant)>>,
-    /// Whether views may repeat that an earlier process has used: voters have gone on from disks that the host may have put
-    /// back.
+    /// Whether views used by a previous process might be reused, because voters have resumed from disks that the host
+    /// may have rolled back.
     is_in_doubt: watch::Sender<bool>,
 }
 
 impl GroupLinks {
-    /// Creates the links of a node. Messages are sent on the current runtime.
+    /// Creates the links for `node`. Messages are sent on the current Tokio runtime.
     pub(crate) fn new(id: u64, node: &GroupNode, is_alone: bool) -> Self {
         let returns = node.participation == Participation::Returns;
         Self(Arc::new(Inner {
@@ -155,7 +158,7 @@ impl GroupLinks {
         }))
     }
 
-    /// Returns whether the group may go on from the disks of its nodes.
+    /// Returns whether the group may resume from its nodes' disks.
     pub(super) fn may_resume(&self) -> bool {
         self.0.may_resume
     }
@@ -171,64 +174,68 @@ impl GroupLinks {
         }
     }
 
-    /// Sets the nodes that this one waits for.
+    /// Publishes which nodes this restarted node is waiting for.
     pub(super) fn set_returning(&self, status: Option<Returning>) {
         self.0.returning.send_replace(status);
     }
 
-    /// Returns the nodes that this one waits for before it takes its seat; `None` if it has taken it.
+    /// Returns the nodes that this restarted node is waiting for, or `None` once it participates fully.
     pub(crate) fn returning(&self) -> Option<Returning> {
         self.0.returning.borrow().clone()
     }
 
-    /// Sets whether views may repeat that an earlier process has used.
+    /// Sets whether views used by a previous process might be reused.
     pub(crate) fn set_in_doubt(&self, is_in_doubt: bool) {
         self.0.is_in_doubt.send_replace(is_in_doubt);
     }
 
-    /// Returns once views may repeat.
+    /// Waits until there is a risk of reusing a previous process's views.
     pub(super) async fn wait_for_doubt(&self) {
         let mut is_in_doubt = self.0.is_in_doubt.subscribe();
-        // The sender lives as long as this node.
+        // The wait cannot fail, because the sender lives as long as this node.
         let _ = is_in_doubt.wait_for(|is_in_doubt| *is_in_doubt).await;
     }
 
-    /// Returns whether views may repeat that an earlier process has used. A leader then begins with a new ledger secret.
+    /// Returns whether views used by a previous process might be reused. If so, a leader starts its term with a new
+    /// ledger secret.
     pub(crate) fn is_in_doubt(&self) -> bool {
         *self.0.is_in_doubt.borrow()
     }
 
-    /// Returns the earliest time at which this node stands for election.
+    /// Returns the earliest time at which this node may start an election.
     pub(super) fn stands_from(&self) -> Instant {
         *lock(&self.0.stands_from)
     }
 
-    /// Has this node vote for no log that ends before this entry, its own included, so that a node that has it can lead.
+    /// For the duration `limit`, stops this node from voting for any log that ends before `longest`, including its own.
+    /// This lets a node that has the entry become leader.
     pub(super) fn prefer_log(&self, longest: Option<LogId>, limit: Duration) {
         let until = Instant::now() + limit;
         *lock(&self.0.longest) = longest.map(|longest| (longest, until));
     }
 
-    /// Returns whether another node has a longer log than one that ends with `last`, and should lead.
+    /// Returns whether a log that ends at `last` should lose the election to a longer log on another node.
     pub(super) fn prefers_longer(&self, last: Option<LogId>) -> bool {
         lock(&self.0.longest).is_some_and(|(longest, until)| last < Some(longest) && Instant::now() < until)
     }
 
-    /// Has this node stand for election after a pause, without further patience: it knows that there is no leader.
+    /// Schedules an election after `pause`, skipping the election timeout because this node knows that there is no
+    /// leader.
     pub(super) fn stand_after(&self, pause: Duration) {
         let now = Instant::now();
-        // So that two nodes rarely stand at the same moment. The IDs of joining nodes are random.
+        // Add jitter so that two nodes rarely start an election at the same moment. The Raft IDs of joining nodes are
+        // random.
         let share = u32::try_from(self.0.id.rotate_left(17) % 16).unwrap_or_default();
         *lock(&self.0.stands_from) = now + pause + self.0.timing.heartbeat * share / 16;
         *lock(&self.0.heard) = now.checked_sub(self.0.timing.patience * 2).unwrap_or(now);
     }
 
-    /// Returns the raft ID of this node.
+    /// Returns this node's Raft ID.
     pub(crate) fn id(&self) -> u64 {
         self.0.id
     }
 
-    /// Returns the node ID of this node.
+    /// Returns this node's node ID, as opposed to its Raft ID.
     pub(crate) fn name(&self) -> &str {
         &self.0.name
     }
@@ -245,19 +252,19 @@ impl GroupLinks {
         &self.0.runtime
     }
 
-    /// Returns when the last message that a node has answered was sent.
+    /// Returns the send time of the latest message that node `id` responded to.
     pub(super) fn last_answer(&self, id: u64) -> Option<Instant> {
         lock(&self.0.answers).get(&id).copied()
     }
 
-    /// Records that a node has answered a message sent at this time.
+    /// Records that node `id` responded to a message sent at `sent`.
     pub(super) fn record_answer(&self, id: u64, sent: Instant) {
         let mut answers = lock(&self.0.answers);
         let last = answers.entry(id).or_insert(sent);
         *last = sent.max(*last);
     }
 
-    /// Records that this node, the leader, asks these members for signs of life, and forgets all others.
+    /// Records that this leader is pinging `members`, and drops the response times of all other nodes.
     pub(super) fn begin_asking(&self, members: &BTreeSet<u64>) {
         lock(&self.0.answers).retain(|id, _| members.contains(id));
         let mut asked = lock(&self.0.asked);
@@ -267,45 +274,46 @@ impl GroupLinks {
         }
     }
 
-    /// Records that this node asks nobody, since it is not the leader, or alone.
+    /// Stops tracking member liveness, because this node is not the leader or is the only member.
     pub(super) fn stop_asking(&self) {
         lock(&self.0.asked).clear();
     }
 
-    /// Returns for how long a member has not answered this node, the leader. A member is not late before it was asked.
+    /// Returns how long member `id` has gone without responding to this leader. Time before the first ping does not
+    /// count.
     pub(super) fn silence(&self, id: u64) -> Option<Duration> {
         let asked = lock(&self.0.asked).get(&id).copied()?;
         let answered = self.last_answer(id).unwrap_or(asked);
         Some(answered.max(asked).elapsed())
     }
 
-    /// Returns when the leader gave the last sign of life.
+    /// Returns when this node last heard from the leader.
     pub(super) fn last_sign_of_life(&self) -> Instant {
         *lock(&self.0.heard)
     }
 
-    /// Records a sign of life of the leader.
+    /// Records that this node has just heard from the leader.
     pub(super) fn record_sign_of_life(&self) {
         *lock(&self.0.heard) = Instant::now();
     }
 
-    /// Sets the term in which this node is the leader; 0 for none.
+    /// Sets the term in which this node is the leader, or 0 if it is not the leader.
     pub(super) fn set_leads(&self, term: u64) {
         self.0.leads.store(term, Relaxed);
     }
 
-    /// Sets whether this node, the leader, gets no answers from a majority. Returns whether this is new.
+    /// Sets whether this leader is unable to reach a majority. Returns whether the value changed.
     pub(super) fn set_isolated(&self, is_isolated: bool) -> bool {
         self.0
             .is_isolated
             .send_if_modified(|last| std::mem::replace(last, is_isolated) != is_isolated)
     }
 
-    /// Returns once no majority has answered this node, the leader, for twice the patience.
+    /// Waits until this leader has had no responses from a majority for twice [`Timing::patience`].
     pub(crate) async fn lost_majority(&self) {
         let mut is_isolated = self.0.is_isolated.subscribe();
         loop {
-            // The sender lives as long as this node.
+            // The wait cannot fail, because the sender lives as long as this node.
             let _ = is_isolated.wait_for(|is_isolated| *is_isolated).await;
             let returns = async { drop(is_isolated.wait_for(|is_isolated| !is_isolated).await) };
             if timeout(self.0.timing.patience, returns).await.is_err() {
@@ -314,35 +322,36 @@ impl GroupLinks {
         }
     }
 
-    /// Sets the node that this one, the leader, hands over to. It accepts no transactions meanwhile.
+    /// Sets the node that this leader is handing over to. Transactions are rejected while a successor is set.
     pub(super) fn set_successor(&self, successor: Option<u64>) {
         self.0.successor.store(successor.unwrap_or(0), Relaxed);
     }
 
-    /// Returns the lock of the voters: one change at a time, and none while a new ledger secret is about to be committed.
+    /// Returns the lock on the voter set. It serialises voter changes and blocks them while a new ledger secret is
+    /// about to be committed.
     pub(super) fn voters(&self) -> Arc<AsyncMutex<()>> {
         self.0.voters.clone()
     }
 
-    /// Sets whether this node, the leader, sends nothing, so that the others elect another one.
+    /// Sets whether this leader stops sending so that the other nodes elect a new leader.
     pub(super) fn set_mute(&self, is_mute: bool) {
         self.0.is_mute.store(is_mute, Relaxed);
     }
 
-    /// Sets whether another node has told this one, the leader, of a later term. openraft learns it from the response to
+    /// Sets whether a peer has informed this leader of a newer term. openraft learns of the term from the response to
     /// its next message.
     pub(super) fn set_deposed(&self, is_deposed: bool) {
         self.0.is_deposed.store(is_deposed, Relaxed);
     }
 
-    /// Returns whether this node, if it is the leader, does not act as one: no majority answers, or another node is to be
-    /// elected.
+    /// Returns whether this node has suspended its leader duties, because it cannot reach a majority or wants another
+    /// node to be elected.
     pub(crate) fn is_silent(&self) -> bool {
         *self.0.is_isolated.borrow() || self.0.is_mute.load(Relaxed)
     }
 
-    /// Returns whether this node, if it is the leader, does not act as one for a node that asks about the past. The successor asks
-    /// while this node is silent for the others.
+    /// Like [`Self::is_silent`], but for a query from `node` about past log entries. During a handover, the leader
+    /// still responds to its successor although it is silent towards the other nodes.
     pub(super) fn is_silent_for(&self, node: u64) -> bool {
         let is_successor = self.0.successor.load(Relaxed) == node && !failpoints::active(Failpoint::SuccessorNotTold);
         let is_silent = if is_successor {
@@ -353,12 +362,12 @@ impl GroupLinks {
         is_silent || self.0.is_deposed.load(Relaxed)
     }
 
-    /// Returns whether this node, if it is the leader, sends log entries.
+    /// Returns whether this node should send log entries while it is the leader.
     pub(super) fn replicates(&self) -> bool {
         !self.is_silent() || self.0.is_deposed.load(Relaxed)
     }
 
-    /// Fails if this node, as the leader, cannot commit transactions now.
+    /// Returns an error if this leader cannot currently commit transactions.
     pub(crate) fn check_accepts(&self) -> Result<(), SubmitError> {
         if self.0.successor.load(Relaxed) != 0 || self.0.is_deposed.load(Relaxed) {
             return Err(SubmitError::NotLeader);
@@ -370,17 +379,18 @@ impl GroupLinks {
         }
     }
 
-    /// Returns whether this node is the only member: nobody can depose it, or read a later state.
+    /// Returns whether this node is the only member, in which case no other node can depose it or read a newer state.
     pub(crate) fn is_alone(&self) -> bool {
         self.0.is_alone.load(Relaxed)
     }
 
-    /// Records that other nodes become members. It stays so, because they may not know of later changes.
+    /// Records that other nodes are joining the group. This is never reset, because those nodes may not learn of later
+    /// membership changes.
     pub(super) fn set_accompanied(&self) {
         self.0.is_alone.store(false, Relaxed);
     }
 
-    /// Runs a task on the runtime for messages. It ends when the result is dropped.
+    /// Spawns a task on the messaging runtime. The task is aborted when the returned handle is dropped.
     pub(super) fn spawn<T: Send + 'static>(&self, work: impl Future<Output = T> + Send + 'static) -> Task<T> {
         Task(self.0.runtime.spawn(work))
     }
@@ -397,7 +407,7 @@ impl GroupLinks {
         )?)
     }
 
-    /// Sends a message once.
+    /// Sends a message without retrying.
     pub(super) async fn send(&self, to: &Peer, message: Message, body: &[u8]) -> Result<Response, Unreachable> {
         let encoded = self.encode(message, body)?;
         self.send_encoded(to, encoded).await
@@ -407,14 +417,14 @@ impl GroupLinks {
         let sent = Instant::now();
         let answer = self.0.transport.send(to.name.clone(), message).await?;
         let (response, _) = message::decode(&answer)?;
-        // A node that follows another leader is no support for this one.
+        // A response from a node that follows another leader does not count towards this leader's quorum.
         if !matches!(response, Response::Election(false)) {
             self.record_answer(to.id, sent);
         }
         Ok(response)
     }
 
-    /// Sends a message of any size, and repeats it until there is a response or the node is unreachable.
+    /// Sends a message of any size, retrying until the peer responds or is found to be unreachable.
     pub(super) async fn deliver(&self, to: &Peer, message: Message, body: &[u8]) -> Result<Response, Unreachable> {
         let whole = self.encode(message, body)?;
         if whole.len() <= PART_BYTES.1 {
@@ -437,7 +447,7 @@ impl GroupLinks {
         }
     }
 
-    /// Returns once a node answers that was silent before. A message sent meanwhile is probably lost.
+    /// Waits until a previously unresponsive node responds again. Any message sent during the outage was probably lost.
     async fn returns(&self, id: u64) {
         let mut was_silent = false;
         loop {
@@ -452,7 +462,7 @@ impl GroupLinks {
         }
     }
 
-    /// Sends a large message in parts, and continues after a failure where the receiver is.
+    /// Sends a large message in parts. After a failure, resumes from the offset that the receiver reports.
     async fn deliver_parts(&self, to: &Peer, whole: &[u8]) -> Result<Response, Unreachable> {
         let number = self.0.large.fetch_add(1, Relaxed);
         let total = whole.len();
@@ -476,18 +486,19 @@ impl GroupLinks {
             if failures > MAX_FAILURES {
                 return Err(Unreachable::new("the node rejected a large message"));
             }
-            // A part must arrive well within the patience of the receiver, also on a slow connection.
+            // Adapt the part size so that each part arrives well within the receiver's election timeout, even on a slow
+            // connection.
             let is_fast = begin.elapsed() < self.0.timing.heartbeat / 2;
             size = if is_fast { size * 2 } else { size / 2 }.clamp(PART_BYTES.0, PART_BYTES.1);
         }
     }
 }
 
-/// A task that ends when this is dropped.
+/// A task handle that aborts the task when dropped.
 pub(super) struct Task<T>(JoinHandle<T>);
 
 impl<T> Task<T> {
-    /// Waits for the result. The task goes on if this future is dropped.
+    /// Waits for the task's result. Dropping this future does not abort the task.
     pub(super) async fn result(&mut self) -> Result<T, Unreachable> {
         (&mut self.0).await.map_err(Unreachable::new)
     }

@@ -1,4 +1,4 @@
-//! Changes of the membership, which only the leader makes.
+//! Membership changes, which only the leader can perform.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,32 +31,32 @@ use crate::{
     types::TypeConfig,
 };
 
-/// Time for which a node that was asked to become the leader tries it.
+/// How long a node keeps trying to become leader after being asked to take over.
 pub(super) const HAND_OVER: Duration = Duration::from_secs(3);
 
-/// Maximum time of a change of the membership.
+/// Maximum duration of a membership change.
 const CHANGE_LIMIT: Duration = Duration::from_secs(10);
 
-/// Maximum time until openraft answers for a change that is committed, once there is a later term.
+/// Maximum time to wait for openraft to report a committed membership change after a newer term has begun.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 
-/// Reason why the membership or the leader was not changed.
+/// Reason why a membership change or leadership handover failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum GroupError {
-    /// Only the leader changes the membership.
+    /// This node is not the leader, and only the leader can change the membership.
     #[error("this node is not the cluster's primary")]
     NotLeader,
-    /// The node is not a member, or not a voter where one is needed.
+    /// The node is not a member, or the operation requires a voter and the node is a learner.
     #[error("node {0} is not a cluster member, or is not a voter")]
     NotMember(String),
-    /// The leader cannot remove itself, and a group needs a voter.
+    /// The change would remove the leader itself or leave the group without a voter.
     #[error("the primary cannot leave the cluster until another node has taken over as primary")]
     IsLeader,
-    /// Another change is in progress.
+    /// Another membership change is in progress.
     #[error("another membership change is in progress")]
     Busy,
-    /// No majority has confirmed the change in time. It may still take effect.
+    /// A majority did not confirm the change in time. The change may still take effect.
     #[error("the change has not been confirmed by a majority of the nodes yet")]
     Unconfirmed,
     /// The node is stopping.
@@ -83,17 +83,19 @@ impl From<WriteError> for GroupError {
 }
 
 impl Group {
-    /// Adds a node that does not vote.
+    /// Adds a node as a non-voting member.
     pub(crate) async fn add_learner(&self, name: &str) -> Result<(), GroupError> {
         self.require_leader()?;
         self.write_own_name().await?;
-        // It may apply a transaction, and answer reads, before this node has applied it.
+        // Set this before the change, because the new node may apply a transaction and serve reads from it before this
+        // node has applied it.
         self.links.set_accompanied();
         let node = BTreeMap::from([(raft_id(name), BasicNode { addr: name.to_owned() })]);
         self.change(ChangeMembers::AddNodes(node)).await
     }
 
-    /// Makes exactly these members the voters. The others stay learners. If the leader is not among them, it hands over.
+    /// Replaces the voter set with `names`. All other members become or remain learners. If `names` excludes the
+    /// leader, the leader hands over.
     pub(crate) async fn set_voters(&self, names: &BTreeSet<String>, shared: &ReplicaState) -> Result<(), GroupError> {
         self.require_leader()?;
         let changing = if failpoints::active(Failpoint::VotersNotLocked) {
@@ -113,13 +115,14 @@ impl Group {
         let leaves = !ids.contains(&own);
         write_members(&self.raft, &self.links, ChangeMembers::ReplaceAllVoters(ids), changing).await?;
         match names.first() {
-            // This node leads until another one is elected, or until it notices that it is no voter any more.
+            // This node remains leader until a successor is elected or it notices that it is no longer a voter.
             Some(next) if leaves => self.ask_to_stand(next, term).await,
             _ => Ok(()),
         }
     }
 
-    /// Checks that no voter was removed since the caller has chosen it. It may lack the ledger secret, and would stop.
+    /// Checks that none of `voters` has been removed since the caller chose them. A removed node may lack the ledger
+    /// secret, and would stop.
     fn check_trusted(&self, voters: &BTreeSet<String>, state: &State) -> Result<(), GroupError> {
         let mut others = voters.iter().filter(|name| name.as_str() != self.links.name());
         match others.find(|name| service::is_removed(state, name)) {
@@ -128,7 +131,7 @@ impl Group {
         }
     }
 
-    /// Removes members, voters or not. Unknown nodes are ignored.
+    /// Removes voters or learners from the group. Unknown nodes are ignored.
     pub(crate) async fn remove(&self, names: &BTreeSet<String>) -> Result<(), GroupError> {
         self.require_leader()?;
         let gone: BTreeSet<u64> = names.iter().filter_map(|name| self.member(name).ok()).collect();
@@ -146,7 +149,7 @@ impl Group {
         }
     }
 
-    /// Makes another voter the leader. Transactions are refused meanwhile.
+    /// Transfers leadership to another voter. Transactions are rejected during the handover.
     pub(crate) async fn hand_over(&self, name: &str) -> Result<(), GroupError> {
         self.require_leader()?;
         let id = self.member(name)?;
@@ -170,7 +173,7 @@ impl Group {
         self.wait(HAND_OVER, |now| now.current_term != term).await
     }
 
-    /// Asks a voter to become the leader after `term`.
+    /// Asks a voter to start an election to succeed the leader of `term`.
     async fn ask_to_stand(&self, name: &str, term: u64) -> Result<(), GroupError> {
         let to = Peer {
             id: self.member(name)?,
@@ -185,7 +188,7 @@ impl Group {
             .ok_or(GroupError::Unconfirmed)
     }
 
-    /// Waits for a condition.
+    /// Waits up to `limit` for the Raft metrics to satisfy `condition`.
     async fn wait(&self, limit: Duration, condition: impl FnMut(&Metrics) -> bool) -> Result<(), GroupError> {
         let mut metrics = self.raft.metrics();
         let reached = timeout(limit, metrics.wait_for(condition))
@@ -199,7 +202,7 @@ impl Group {
         if is_leader { Ok(()) } else { Err(GroupError::NotLeader) }
     }
 
-    /// Returns the raft ID of a member.
+    /// Returns the Raft ID of the member with the given node ID.
     fn member(&self, name: &str) -> Result<u64, GroupError> {
         if name == self.links.name() {
             return Ok(self.links.id());
@@ -212,7 +215,7 @@ impl Group {
         found.ok_or_else(|| GroupError::NotMember(name.to_owned()))
     }
 
-    /// Writes the node ID of this node to the membership, if it is missing or from an earlier process.
+    /// Records this node's node ID in the membership if the entry is missing or was written by a previous process.
     async fn write_own_name(&self) -> Result<(), GroupError> {
         let id = self.links.id();
         let own = BasicNode {
@@ -225,15 +228,17 @@ impl Group {
         self.change(ChangeMembers::SetNodes(BTreeMap::from([(id, own)]))).await
     }
 
-    /// As [`write_members`].
+    /// Applies a membership change through [`write_members`], without holding a lock.
     async fn change(&self, change: ChangeMembers<u64, BasicNode>) -> Result<(), GroupError> {
         write_members(&self.raft, &self.links, change, ()).await
     }
 }
 
-/// Writes a membership. The change goes on if this future is dropped: otherwise it could stop halfway, where both the earlier
-/// and the later voters are needed. It ends with the term: openraft does not answer for an entry that it purges, as after a
-/// catch-up from the files of a later leader. `lock` is released at its end.
+/// Commits a membership change, and releases `lock` when the change finishes.
+///
+/// The change continues if this future is dropped. Otherwise it could stop in the joint configuration, which needs
+/// majorities of both the old and the new voters. The wait stops when the term ends, because openraft never responds
+/// for an entry that it purges, for example after catching up from a later leader's files.
 async fn write_members(
     raft: &Raft<TypeConfig>,
     links: &GroupLinks,
@@ -252,7 +257,7 @@ async fn write_members(
             done = &mut changing => return done.map(|_| ()).map_err(Into::into),
             _ = metrics.wait_for(|now| now.current_term != term) => {}
         }
-        // A leader that has taken itself out of the voters hears of its successor before openraft has answered.
+        // A leader that has removed itself from the voters learns of its successor before openraft responds.
         let done = timeout(ANSWER_LIMIT, changing).await;
         if matches!(done, Ok(Ok(_))) {
             Ok(())
@@ -266,19 +271,20 @@ async fn write_members(
     done.map_err(|_| GroupError::Stopping)?
 }
 
-/// Keeps the voters as they are until it is dropped.
+/// Guard that blocks voter changes until it is dropped.
 pub(crate) type SettledVoters = OwnedMutexGuard<()>;
 
-/// Takes the votes of all nodes that `state` names as removed, except for this one, the leader.
+/// Demotes every voter that `state` lists as removed, except this node (the leader).
 ///
-/// The next ledger secret is for trusted nodes only, and a node without it stops. Where the group still needed its vote,
-/// nothing could be committed any more, and no other voter could be named either. Until the result is dropped, no node gets a vote:
-/// to those who name the voters, the removed ones are trusted until their removal is committed.
+/// Only trusted nodes receive the next ledger secret, and a node without that secret stops. If the quorum still
+/// depended on such a node, the group could neither commit transactions nor appoint other voters. No node can become a
+/// voter until the returned guard is dropped, because callers that choose voters still see the removed nodes as trusted
+/// until the removal is committed.
 ///
-/// The voters that are left may be even in number, and one of them may be down, so they are chosen anew.
+/// The voters are then chosen afresh, because the remaining voters may be even in number and one of them may be down.
 ///
 /// # Errors
-/// [`GroupError::NotLeader`] or [`GroupError::Stopping`].
+/// Returns [`GroupError::NotLeader`] or [`GroupError::Stopping`].
 pub(crate) async fn take_votes_of_removed(
     raft: &Raft<TypeConfig>,
     links: &GroupLinks,
@@ -323,18 +329,18 @@ pub(crate) async fn take_votes_of_removed(
         }
         match write_members(raft, links, ChangeMembers::ReplaceAllVoters(voters), ()).await {
             Ok(()) => tracing::info!("the removed nodes no longer vote and will not receive the new ledger secret"),
-            // Another change ends first, or a majority is missing.
+            // Retry, because another change has to finish first or a majority is currently unreachable.
             Err(GroupError::Busy | GroupError::Unconfirmed) => sleep(links.timing().heartbeat).await,
             Err(why) => return Err(why),
         }
     }
 }
 
-/// Resumes the leadership when it is dropped, unless another node has taken over.
+/// Guard for a handover in progress. Dropping it resumes leadership unless another node has taken over.
 struct HandsOver<'a>(&'a GroupLinks);
 
 impl<'a> HandsOver<'a> {
-    /// Refuses further transactions.
+    /// Begins the handover, after which new transactions are rejected.
     fn start(links: &'a GroupLinks, successor: u64) -> Self {
         links.set_successor(Some(successor));
         Self(links)
@@ -348,26 +354,26 @@ impl Drop for HandsOver<'_> {
     }
 }
 
-// The agreement of a majority.
+// Quorum checks.
 
 type Members = Membership<u64, BasicNode>;
 
-/// Returns whether the nodes that fulfil a condition are a majority of the voters; during a change of the voters, of both
-/// the earlier and the later ones.
+/// Returns whether the nodes that satisfy `fulfils` form a majority of the voters. During a voter change, they must
+/// form a majority of both the old and the new voters.
 pub(super) fn is_majority(members: &Members, fulfils: impl Fn(u64) -> bool) -> bool {
     let is_majority = |voters: &BTreeSet<u64>| voters.iter().filter(|id| fulfils(**id)).count() * 2 > voters.len();
     members.get_joint_config().iter().all(is_majority)
 }
 
-/// Returns whether each majority of the voters includes a node; during a change of the voters, each of the earlier and each of the
-/// later ones.
+/// Returns whether every possible majority of the voters includes `node`. During a voter change, this must hold for
+/// both the old and the new voters.
 pub(super) fn is_needed(members: &Members, node: u64) -> bool {
     let is_needed = |voters: &BTreeSet<u64>| voters.iter().filter(|id| **id != node).count() * 2 <= voters.len();
     members.get_joint_config().iter().all(is_needed)
 }
 
 impl GroupLinks {
-    /// Returns whether the leader has ended: it was silent for several heartbeats, and its machine refuses connections.
+    /// Returns whether the leader's process has exited, judging by several missed heartbeats and refused connections.
     pub(super) async fn leader_is_gone(&self, now: &RaftServerMetrics<u64, BasicNode>) -> bool {
         let heartbeat = self.timing().heartbeat;
         let leader = now.current_leader.filter(|leader| *leader != self.id());
@@ -396,7 +402,7 @@ impl GroupLinks {
         matches!(answer, Ok(Err(_)))
     }
 
-    /// Asks the other voters a question. The results say who agrees.
+    /// Sends `question` to the other voters. Each task yields a voter's Raft ID and whether that voter agreed.
     fn ask(&self, members: &Members, question: &ElectionMessage) -> JoinSet<(u64, bool)> {
         let mut asked = JoinSet::new();
         let voters: BTreeSet<u64> = members.voter_ids().filter(|id| *id != self.id()).collect();
@@ -422,7 +428,7 @@ impl GroupLinks {
         asked
     }
 
-    /// Asks the other voters for a sign of life. Returns those that give one soon, and this node, the leader of `term`.
+    /// Pings the other voters as the leader of `term`. Returns the voters that respond promptly, plus this node.
     async fn answering(&self, members: &Members, term: u64) -> BTreeSet<u64> {
         let mut asked = self.ask(members, &ElectionMessage::Ping { term });
         let mut answering = BTreeSet::from([self.id()]);
@@ -435,7 +441,7 @@ impl GroupLinks {
         answering
     }
 
-    /// Asks the other voters a question. Returns whether a majority, with this node, says yes in time.
+    /// Sends `question` to the other voters. Returns whether a majority, counting this node, agrees within `limit`.
     pub(super) async fn ask_majority(&self, members: &Members, question: ElectionMessage, limit: Duration) -> bool {
         let mut asked = self.ask(members, &question);
         let mut agree = BTreeSet::from([self.id()]);
@@ -453,14 +459,14 @@ impl GroupLinks {
 }
 
 impl Group {
-    /// Confirms that this node is the leader, and has applied all transactions that were committed before this call. Returns its
-    /// term.
+    /// Confirms that this node is the leader and has applied every transaction committed before this call. Returns the
+    /// leader's term.
     ///
-    /// A majority answers that it has voted in no later term. So no later leader had committed anything when they were
-    /// asked.
+    /// A majority must confirm that it has not voted in a newer term, which proves that no newer leader had committed
+    /// anything at the time of the request.
     pub(crate) async fn confirm_leadership(&self) -> Option<u64> {
         if self.links.is_in_doubt() {
-            // Answers wait until the restart is recorded, which the members may have to confirm.
+            // Responses must wait until the service restart is recorded, which may require the members' confirmation.
             return None;
         }
         let leadership = |now: &RaftState<u64, BasicNode, TokioInstant>| {
@@ -476,7 +482,7 @@ impl Group {
         {
             return None;
         }
-        // The first entry of the term follows all that earlier leaders have committed.
+        // Wait for an entry from the current term, because it follows everything that previous leaders committed.
         let mut metrics = self.raft.data_metrics();
         let has_applied = metrics.wait_for(|now| {
             now.last_applied >= committed && now.last_applied.is_some_and(|applied| applied.leader_id.term >= term)

@@ -12,19 +12,19 @@ use crate::{
     message::{self, Part},
 };
 
-/// Maximum size of a large message, in bytes: a log entry of maximum size with its head.
+/// Maximum size of a multi-part message in bytes, which allows for a maximum-size log entry plus the message header.
 const MAX_TOTAL: usize = MAX_FRAME_BYTES + (1 << 20);
 
-/// Maximum number of senders whose large messages are kept at the same time.
+/// Maximum number of senders whose multi-part messages are buffered at the same time.
 const MAX_SENDERS: usize = 2;
 
-/// Time after which a message without further parts is dropped.
+/// Time after its latest part at which a buffered message is dropped.
 const MAX_AGE: Duration = Duration::from_secs(30);
 
-/// Large messages that arrive in parts: one for each sender, and only of the latest senders.
+/// Reassembly buffers for multi-part messages, limited to one message from each of the most recent senders.
 ///
-/// A complete message is kept for a while. Its sender repeats the last part if there is no response in time, and then all
-/// of it is handled again.
+/// A completed message stays buffered for a while. If the response does not arrive in time, the sender repeats the last
+/// part, and the whole message is handled again.
 #[derive(Default)]
 pub(super) struct Parts(Mutex<VecDeque<PartialMessage>>);
 
@@ -62,17 +62,17 @@ impl PartialMessage {
     }
 }
 
-/// Progress of a large message.
+/// Reassembly progress of a multi-part message.
 pub(super) enum Progress {
-    /// This number of bytes has arrived.
+    /// The number of bytes received so far.
     Received(usize),
-    /// All has arrived.
+    /// The whole message has arrived.
     Complete(Bytes),
 }
 
 impl Parts {
-    /// Adds a part. A part that does not continue the message is ignored: the sender continues after the bytes that
-    /// have arrived.
+    /// Adds a part to the sender's buffered message. A part at the wrong offset is ignored, and the sender resumes
+    /// after the bytes received so far.
     pub(super) fn add(&self, from: u64, part: Part, body: &[u8]) -> Result<Progress, MessageError> {
         let Part { number, offset, total } = part;
         if total > MAX_TOTAL {
@@ -93,7 +93,7 @@ impl Parts {
             content: Content::Incomplete(Vec::new()),
             changed: Instant::now(),
         };
-        // A message with a smaller number was given up by its sender.
+        // A buffered message with a lower number has been abandoned by its sender.
         let mut message = known.filter(|one| one.number >= number).unwrap_or_else(fresh);
         let is_current = message.number == number && message.total == total;
         if is_current {

@@ -1,4 +1,4 @@
-//! Configuration of this node in its raft group, and the ledger secrets that the group gets from it.
+//! This node's Raft group configuration, and the hooks through which the group obtains ledger secrets.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,21 +16,22 @@ pub(crate) const CREATOR: u64 = 1;
 /// How a node becomes a member of its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Participation {
-    /// It creates the group, or is the only voter of an existing one.
+    /// The node creates the group, or is the only voter in an existing group.
     Leads,
-    /// It waits until the leader adds it.
+    /// The node waits for the leader to add it to the group.
     Joins,
-    /// It is a member already, and starts again from its disk.
+    /// The node is already a member and is restarting from its disk.
     Returns,
 }
 
-/// Timing of heartbeats and elections.
+/// Heartbeat interval and election timeout for a Raft group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
-    /// Interval between signs of life of the leader.
+    /// Interval between the leader's heartbeats.
     pub heartbeat: Duration,
-    /// Minimum time without a sign of life after which a node stands for election; drawn anew each time, up to twice as
-    /// long. A leader falls silent after the minimum without answers of a majority.
+    /// Minimum election timeout. A node starts an election after hearing nothing from a leader for a random time
+    /// between this value and twice this value, chosen afresh for each attempt. A leader stops sending after this long
+    /// without responses from a majority.
     pub patience: Duration,
 }
 
@@ -45,58 +46,60 @@ impl Default for Timing {
 
 /// Configuration of this node in its raft group.
 pub struct GroupNode {
-    /// ID of the node: hex SHA-256 of its public key.
+    /// The node ID, which is the hex-encoded SHA-256 hash of the node's public key.
     pub node_id: String,
     /// Connections to the other nodes.
     pub transport: Arc<dyn Transport>,
-    /// Timing of heartbeats and elections.
     pub timing: Timing,
-    /// How the node becomes a member.
     pub participation: Participation,
-    /// Runtime for the commit path instead of a thread of its own, so that simulated nodes share a clock.
+    /// If set, the commit path runs on this runtime instead of a dedicated thread, so that simulated nodes share a
+    /// clock.
     pub runtime: Option<Handle>,
-    /// Obtains the ledger secrets of rekeys that other nodes have ordered. Required once the group has other nodes.
+    /// Decrypts the new ledger secret when another node performs a rekey. Required once the group has other nodes.
     pub secret_opener: Option<Arc<dyn SecretOpener>>,
-    /// Records that the group goes on from the disks of its nodes. Without it, a node that returns waits until a majority of
-    /// others has a leader.
+    /// Records a service restart when the group resumes from its nodes' disks. If `None`, a restarted node waits until
+    /// a majority of the other nodes has a leader.
     pub restart_recorder: Option<Arc<dyn RestartRecorder>>,
-    /// Maximum size of the transactions that the leader keeps in memory for members that lack them, in bytes. A member
-    /// that is later than that fetches files.
+    /// Maximum total size, in bytes, of the transactions that the leader retains in memory for lagging members. A
+    /// member that falls further behind fetches chunk files instead.
     pub max_log_bytes: u64,
 }
 
-/// Default of [`GroupNode::max_log_bytes`]: 256 MiB.
+/// Default value of [`GroupNode::max_log_bytes`] (256 MiB).
 const MAX_LOG_BYTES: u64 = 256 << 20;
 
-/// Obtains the ledger secret of a rekey that another node has ordered, or of its restart. The transaction contains the secret
-/// for each trusted node, encrypted with the node's key ([`ledger::secrets::encrypted_for_node`]).
+/// Decrypts the ledger secret that another node introduced with a rekey or a service restart. The transaction contains
+/// a copy of the secret for each trusted node, encrypted with that node's key
+/// ([`ledger::secrets::encrypted_for_node`]).
 pub trait SecretOpener: Send + Sync + 'static {
-    /// Returns the secret that applies from seqno `version` on, given the writes of the committed transaction that
-    /// introduces it (the public ones for a restart); `None` if they have none for this node, which then cannot follow any more.
+    /// Returns the ledger secret that applies from seqno `version` onwards. `writes` are the writes of the committed
+    /// transaction that introduces the secret (only the public writes for a restart). Returns `None` if they contain no
+    /// secret for this node, in which case the node can no longer follow the ledger.
     ///
-    /// If this node can restart from its disk, the secret must be stored durably before this returns. Blocks the commit
-    /// path.
+    /// If this node can restart from its disk, the implementation must store the secret durably before returning. This
+    /// call blocks the commit path.
     ///
     /// # Errors
-    /// The secret cannot be decrypted or stored.
+    /// Fails if the secret cannot be decrypted or stored.
     fn open(&self, version: u64, writes: &WriteSet) -> Result<Option<AesKey>, LedgerError>;
 }
 
-/// Records that a group of nodes goes on from their disks, which the host may have put back.
+/// Records that a group is resuming from its nodes' disks, which the host may have rolled back.
 ///
-/// An earlier leader may then have used the view of the new one, so the record introduces a ledger secret that this process
-/// has drawn. It is a rekey: its first transaction has no private writes, and all later ones are under the new secret.
+/// After a rollback, a previous leader may already have used the new leader's view, so the record introduces a ledger
+/// secret generated by this process. The record acts as a rekey. Its first transaction has no private writes, and all
+/// later transactions are encrypted with the new secret.
 pub trait RestartRecorder: Send + Sync + 'static {
-    /// Returns the first transaction of a new leader, based on the committed state. `secrets` are those in use. The new one must
-    /// be stored durably before this returns. Blocks the commit path.
+    /// Builds a new leader's first transaction on top of the committed state. `secrets` are the ledger secrets in use.
+    /// The implementation must store the new secret durably before returning. This call blocks the commit path.
     ///
     /// # Errors
-    /// The reason why the service cannot go on. The node stops.
+    /// Returns the reason why the service cannot resume. The node then stops.
     fn record(&self, before: &CommittedState, secrets: &LedgerSecrets) -> Result<PendingTransaction, String>;
 }
 
 impl GroupNode {
-    /// Creates the configuration of a node with the default timing.
+    /// Creates a node configuration with the default timing.
     pub fn new(node_id: impl Into<String>, transport: Arc<dyn Transport>, participation: Participation) -> Self {
         Self {
             node_id: node_id.into(),
@@ -110,12 +113,12 @@ impl GroupNode {
         }
     }
 
-    /// Creates the configuration of a node whose group always has one member.
+    /// Creates the configuration for a node that is always the only member of its group.
     pub(crate) fn alone() -> Self {
         Self::new("", Arc::new(NoTransport), Participation::Leads)
     }
 
-    /// Returns the raft ID of this node. `membership` is the last one in its log.
+    /// Returns this node's Raft ID, given the latest `membership` in its log.
     pub(crate) fn id(&self, membership: &StoredMembership<u64, BasicNode>) -> Result<u64, ReplicationError> {
         let voters: Vec<u64> = membership.voter_ids().collect();
         match (self.participation, voters.as_slice()) {
@@ -127,7 +130,7 @@ impl GroupNode {
         }
     }
 
-    /// Returns the raft ID under which the membership names this node.
+    /// Returns the Raft ID under which `membership` lists this node.
     fn own_id(&self, membership: &StoredMembership<u64, BasicNode>) -> Option<u64> {
         membership
             .nodes()
@@ -135,22 +138,22 @@ impl GroupNode {
             .map(|(id, _)| *id)
     }
 
-    /// Returns whether the only voter of a group is this node. A node that only had a copy of the ledger must not resume
-    /// in its place.
+    /// Returns whether `voter`, the group's only voter, is this node. A node that merely holds a copy of the ledger
+    /// must not resume in the voter's place.
     fn is_own(&self, voter: u64, membership: &StoredMembership<u64, BasicNode>) -> bool {
         let name = membership
             .membership()
             .get_node(&voter)
             .map(|node| node.addr.as_str())
             .unwrap_or_default();
-        // The creator of a group had no name until another node joined.
+        // The group creator's node ID is not recorded until another node joins.
         let is_unnamed = name.is_empty() && membership.nodes().count() == 1;
         is_unnamed || name == self.node_id || self.node_id.is_empty()
     }
 }
 
-/// Returns the raft ID of a node that joins a group: the first 8 bytes of its node ID, big-endian. An ID that is not
-/// hexadecimal, which only tests use, is hashed first.
+/// Returns the Raft ID for a joining node, which is the first 8 bytes of its node ID read as big-endian.
+/// Non-hexadecimal node IDs, which only tests use, are hashed first.
 #[must_use]
 pub fn raft_id(node_id: &str) -> u64 {
     let digits = node_id

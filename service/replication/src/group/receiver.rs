@@ -1,4 +1,4 @@
-//! Messages of other nodes, and the connection by which openraft sends its own.
+//! Handling of incoming peer messages, and the network adapter through which openraft sends its messages.
 
 use std::{future::Future, io::Cursor, iter::repeat};
 
@@ -27,7 +27,7 @@ use crate::{
 };
 
 impl Group {
-    /// Handles a message of another node, and returns the response.
+    /// Handles a peer's message and returns the encoded response.
     pub(crate) async fn receive(&self, message: &Bytes) -> Result<Bytes, MessageError> {
         let (request, body) = message::decode::<NodeRequest>(message)?;
         if self.links.seat() != Seat::Asks {
@@ -61,7 +61,7 @@ impl Group {
         message::encode(&response, &[])
     }
 
-    /// Records a sign of life if the sender leads in the current term or a later one.
+    /// Counts a message as a leader heartbeat if its sender is the leader of the current term or a newer term.
     fn record_leader(&self, leads: Option<u64>) {
         let term = self.raft.server_metrics().borrow().vote.leader_id.term;
         if leads.is_some_and(|leads| leads >= term) {
@@ -108,7 +108,7 @@ impl Group {
         }
     }
 
-    /// Refuses what this node may not do before it has taken its seat again.
+    /// Rejects votes and log entries that this node is not yet allowed to handle after a restart.
     fn check_seat(&self, is_vote: bool) -> Result<(), MessageError> {
         match self.links.seat() {
             Seat::Taken => Ok(()),
@@ -119,7 +119,8 @@ impl Group {
         }
     }
 
-    /// openraft answers itself, which it does not while the disk hangs: such a node is not alive for the others.
+    /// Handles an election message. The response goes through openraft, which blocks while the disk hangs, so a node
+    /// with a hung disk appears to be down.
     async fn receive_election(&self, message: ElectionMessage) -> Result<Response, MessageError> {
         match message {
             ElectionMessage::Ping { term } => {
@@ -153,8 +154,8 @@ impl Group {
         }
     }
 
-    /// Returns whether this node would vote for one whose log ends with `last`: it hears no leader, and has no later
-    /// entries.
+    /// Returns whether this node would vote for a candidate whose log ends at `last`. It would if it is not hearing
+    /// from a leader and has no newer entries.
     async fn would_vote(&self, last: Option<log::LogId>) -> bool {
         let now = self.raft.server_metrics().borrow().clone();
         if last < self.raft.data_metrics().borrow().last_log || self.links.prefers_longer(last) {
@@ -163,7 +164,7 @@ impl Group {
         if now.state == ServerState::Leader {
             return self.links.is_silent();
         }
-        // The last sign of life may have reached the other node a little earlier.
+        // Allow a margin, because the leader's last heartbeat may have reached the candidate slightly earlier.
         let Timing { heartbeat, patience } = self.links.timing();
         let hears_leader = self.links.last_sign_of_life().elapsed() < patience.saturating_sub(heartbeat / 2);
         !hears_leader || self.links.leader_is_gone(&now).await
@@ -174,7 +175,7 @@ fn stopping(_: impl std::error::Error) -> MessageError {
     MessageError::Stopping
 }
 
-// Connection of openraft to another node.
+// openraft's network adapter.
 
 type RpcError<E = openraft::error::Infallible> = RPCError<u64, BasicNode, RaftError<u64, E>>;
 
@@ -192,17 +193,17 @@ impl RaftNetworkFactory<TypeConfig> for GroupLinks {
     }
 }
 
-/// Sends the messages of openraft to another node.
+/// Sends openraft's messages to one peer.
 ///
-/// openraft waits for each append no longer than a heartbeat, then drops the future and begins anew. Here the message
-/// goes on in a task of its own, and the next attempt waits for the same task.
+/// openraft waits at most one heartbeat interval for each append, then drops the future and retries. This link
+/// therefore sends the message in a separate task, and the retry waits for that same task.
 pub(crate) struct RaftLink {
     links: GroupLinks,
     to: Peer,
     append: Option<Append>,
 }
 
-/// An append on its way.
+/// An in-flight append request.
 struct Append {
     vote: Vote<u64>,
     prev: Option<LogId>,
@@ -211,7 +212,7 @@ struct Append {
 }
 
 impl Append {
-    /// Returns whether this message contains the first entries of a request for entries up to `last`.
+    /// Returns whether this in-flight append carries a prefix of the entries in `request`, which ends at `last`.
     fn serves(&self, request: &AppendEntriesRequest<TypeConfig>, last: LogId) -> bool {
         let is_beginning = self.prev == request.prev_log_id && self.last <= last;
         self.vote == request.vote && is_beginning && !failpoints::active(Failpoint::AppendBegunAnew)
@@ -227,7 +228,7 @@ impl RaftLink {
         }
     }
 
-    /// Sends a message in a task of its own.
+    /// Spawns a task that delivers `message`.
     fn start(&self, message: RaftMessage, body: Vec<u8>) -> Task<Result<Response, Unreachable>> {
         let links = self.links.clone();
         let to = self.to.clone();
@@ -259,7 +260,7 @@ impl RaftLink {
             Some(append) => append,
             None => self.start_append(&request, last)?,
         };
-        // The entries are encoded, and may be large.
+        // The entries are already encoded and may be large, so free them early.
         drop(request);
         let append = self.append.insert(append);
         let result = append.task.result().await;
@@ -340,7 +341,7 @@ impl RaftNetwork<TypeConfig> for RaftLink {
         _request: InstallSnapshotRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<InstallSnapshotResponse<u64>, RpcError<InstallSnapshotError>> {
-        // `full_snapshot` replaces it.
+        // openraft uses `full_snapshot` instead of this method.
         Err(unreachable(&Unreachable::new("snapshots must be sent in one piece")).into())
     }
 

@@ -1,15 +1,15 @@
-//! The seat of this node among the voters, after its process has started again.
+//! Decides when a restarted node may vote again (take its "seat").
 //!
-//! The disk may have been put back to an earlier day. The node then lacks log entries that it has confirmed, and votes that
-//! it has given, and its vote could give the leadership to a node without transactions that were answered. So it asks the
-//! others before it votes:
+//! The node's disk may have been rolled back. The node would then be missing log entries that it acknowledged and votes
+//! that it cast, so its vote could elect a leader that lacks transactions already confirmed to clients. It therefore
+//! queries the other nodes before voting:
 //!
-//! | It finds | It does |
+//! | Situation | Action |
 //! |---|---|
-//! | a leader that a majority follows without this node, or that every majority needs | receives the log, and votes once it has all of it |
-//! | a majority without a leader | waits: they elect one without this node |
-//! | neither, and a node that has committed more than any voter has on its disk | waits for a newer disk: those of the voters were put back |
-//! | neither | votes at once. Votes and logs are durable, which is all that raft asks. The next leader records the restart |
+//! | There is a leader that a majority follows without this node, or that is part of every majority | Receive the log, and vote once fully caught up |
+//! | A majority is available but has no leader | Wait for that majority to elect a leader without this node |
+//! | Neither applies, and some node has committed more than any voter has on disk | Wait for a newer disk, because the voters' disks were rolled back |
+//! | None of the above | Vote immediately. Votes and logs are durable, which is all that Raft requires. The next leader records the restart |
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -32,16 +32,17 @@ use crate::{
     types::TypeConfig,
 };
 
-/// How long the node waits for a node with entries that it may have lost, before it goes on without them.
+/// How long to wait for a peer that holds entries this node may have lost, before resuming without those entries.
 const ABANDON_AFTER: Duration = Duration::from_secs(30);
-/// Multiple of the patience for which the others may try to elect a leader without this node.
+/// Number of election timeouts for which the other nodes may try to elect a leader without this node.
 const ELECTION_ATTEMPTS: u32 = 8;
 
-/// The task that leads a node back to its seat, and ends its doubts.
+/// The task that restores a restarted node's right to vote, and clears the in-doubt flag once views can no longer be
+/// reused.
 pub(super) struct SeatKeeper {
     raft: Raft<TypeConfig>,
     links: GroupLinks,
-    /// The end of the log of a leader that has answered. This node may have lost entries up to it.
+    /// The last log entry of a leader that responded. This node may have lost entries up to that point.
     owed: Option<LogId>,
 }
 
@@ -54,7 +55,7 @@ impl SeatKeeper {
         }
     }
 
-    /// Runs until openraft ends.
+    /// Runs until openraft stops.
     pub(super) async fn run(mut self) {
         let mut metrics = self.raft.server_metrics();
         let ended = async { while metrics.changed().await.is_ok() {} };
@@ -73,11 +74,11 @@ impl SeatKeeper {
         }
     }
 
-    /// Waits until this node follows a leader that has no doubts, or is one.
+    /// Waits until this node is, or follows, a leader that is not at risk of reusing a view.
     async fn end_doubt(&self) {
         while self.links.is_in_doubt() {
             sleep(self.links.timing().patience).await;
-            // A node without a vote may lead one day, too.
+            // Learners need this too, because a learner may later become leader.
             let state = self.raft.server_metrics().borrow().state;
             if matches!(state, ServerState::Follower | ServerState::Learner) {
                 end_doubt(&self.raft, &self.links).await;
@@ -85,7 +86,7 @@ impl SeatKeeper {
         }
     }
 
-    /// Returns once this node votes.
+    /// Waits until this restarted node may vote again.
     async fn take_seat(&mut self) {
         let mut asked_since = Instant::now();
         loop {
@@ -101,14 +102,15 @@ impl SeatKeeper {
                 sleep(self.links.timing().heartbeat / 8).await;
                 continue;
             }
-            // A node that has no vote by its own log asks, too: its disk may be of the time before it had one.
+            // Query the peers even if the local log says that this node is not a voter, because the disk may predate
+            // its promotion.
             if failpoints::active(Failpoint::VotesAtOnce) {
                 self.links.set_seat(Seat::Taken);
                 return;
             }
             let answers = ask(&self.links, &members).await;
             self.note(&members, &answers);
-            // The entries that this node has confirmed to a leader prove which ones its disk has lost.
+            // The entries that this node previously acknowledged to a leader show what its disk has lost.
             self.owed = self
                 .owed
                 .max(answers.values().map(|answer| answer.confirmed).max().flatten());
@@ -131,7 +133,7 @@ impl SeatKeeper {
         }
     }
 
-    /// Notes which voters this node waits for.
+    /// Publishes which voters this node is waiting for.
     fn note(&self, members: &Membership<u64, BasicNode>, answers: &BTreeMap<u64, Standing>) {
         let own = self.links.id();
         let mut status = Returning::default();
@@ -150,8 +152,8 @@ impl SeatKeeper {
         self.links.set_returning(Some(status));
     }
 
-    /// Returns the node that has committed the most, if no voter that answers has it in its log. A majority of the voters had it, so
-    /// their disks were put back.
+    /// Returns the node that has committed the most, if no responding voter has that entry in its log. A majority of
+    /// the voters once had the entry, so their disks must have been rolled back.
     fn find_ahead(
         &self,
         members: &Membership<u64, BasicNode>,
@@ -168,7 +170,8 @@ impl SeatKeeper {
         (longest < Some(end.entry)).then_some((id, end))
     }
 
-    /// Receives the log until it has all that the leader had when it answered. Returns `false` if the leader is lost before.
+    /// Receives log entries until this node has everything that the leader had when it responded. Returns `false` if
+    /// contact with the leader is lost first.
     async fn receive_log(&mut self, leader: &Standing) -> bool {
         let mut data = self.raft.data_metrics();
         let own = data.borrow().last_log;
@@ -192,7 +195,7 @@ impl SeatKeeper {
         true
     }
 
-    /// Returns whether the group has to go on from the disks of its nodes, this one included.
+    /// Returns whether the group must resume from its nodes' disks, including this node's disk.
     fn goes_on(
         &self,
         members: &Membership<u64, BasicNode>,
@@ -209,7 +212,7 @@ impl SeatKeeper {
                 .is_some_and(|answer| answer.role == StandingRole::Votes)
         };
         let is_voter = |id: u64| members.voter_ids().any(|voter| voter == id);
-        // Nodes that vote although this log does not say so have become voters later.
+        // If a node votes but the local log does not list it as a voter, it was promoted after the log ends.
         let has_later_voters = answers.keys().any(|id| votes(*id) && !is_voter(*id));
         if has_later_voters || is_majority(members, votes) {
             return waited > patience * ELECTION_ATTEMPTS;
@@ -229,8 +232,8 @@ impl SeatKeeper {
         let own = self.raft.data_metrics().borrow().last_log;
         tracing::info!("the cluster has no primary; resuming from disk together with the other nodes");
         self.links.set_in_doubt(true);
-        // If a disk was put back, a majority could elect a node without transactions that were answered. So the node with the
-        // longest log should lead.
+        // After a disk rollback, a majority could elect a node that lacks transactions already confirmed to clients.
+        // Prefer the node with the longest log as leader.
         let longest = answers.values().map(|answer| answer.last).max().flatten().max(own);
         let patience = self.links.timing().patience;
         match self.owed.filter(|owed| Some(*owed) > own) {
@@ -243,8 +246,8 @@ impl SeatKeeper {
     }
 }
 
-/// Ends the doubts of this node if there is a leader without any, and this node has all of its log. That one is the latest
-/// leader, so each later view is new.
+/// Clears this node's in-doubt flag if there is a leader that is not in doubt and this node has that leader's entire
+/// log. Such a leader is the latest leader, so no later view can have been used before.
 pub(super) async fn end_doubt(raft: &Raft<TypeConfig>, links: &GroupLinks) {
     let members = raft.server_metrics().borrow().membership_config.clone();
     let answers = ask(links, members.membership()).await;
@@ -255,7 +258,7 @@ pub(super) async fn end_doubt(raft: &Raft<TypeConfig>, links: &GroupLinks) {
     }
 }
 
-/// Asks the other members.
+/// Queries the other members for their role and log position.
 async fn ask(links: &GroupLinks, members: &Membership<u64, BasicNode>) -> BTreeMap<u64, Standing> {
     let mut asked = JoinSet::new();
     for (id, node) in members.nodes().filter(|(id, _)| **id != links.id()) {
@@ -281,13 +284,13 @@ async fn ask(links: &GroupLinks, members: &Membership<u64, BasicNode>) -> BTreeM
             answers.extend(answer.ok().flatten());
         }
     };
-    // Late nodes are asked again.
+    // Nodes that respond too late are queried again in the next round.
     let _ = timeout(links.timing().heartbeat * 2, collect).await;
     answers
 }
 
 impl Group {
-    /// Answers a node that has started again.
+    /// Reports this node's role and log position to the restarted peer `node`.
     pub(super) async fn standing(&self, node: u64) -> Standing {
         let now = self.raft.metrics().borrow().clone();
         let last = self.raft.data_metrics().borrow().last_log;
@@ -312,7 +315,7 @@ impl Group {
                 let answers = || self.links.last_answer(id).is_some_and(|sent| sent.elapsed() < patience);
                 id != node && (id == own || answers())
             };
-            // A leader whose vote every other one would have needed is the latest.
+            // If every majority includes this leader, no newer leader can have been elected without its vote.
             let members = now.membership_config.membership();
             let is_followed = !self.links.is_silent_for(node) && is_majority(members, follows);
             let leads = !self.links.is_in_doubt() && (is_followed || is_needed(members, own));
@@ -349,7 +352,8 @@ impl Group {
         })
     }
 
-    /// Asks the leader on behalf of a node that may not know it: the voters may have changed while it was away.
+    /// Queries the leader on behalf of a restarted node, which may not know the leader if the voters changed while it
+    /// was down.
     async fn standing_of_leader(&self, node: u64, leader: Option<u64>) -> Option<Standing> {
         let leader = leader.filter(|leader| *leader != node && *leader != self.links.id())?;
         let members = self.raft.server_metrics().borrow().membership_config.clone();

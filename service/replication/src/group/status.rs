@@ -16,9 +16,9 @@ use crate::sealer::view_of;
 pub enum GroupRole {
     /// Orders transactions.
     Leader,
-    /// Replicates them, and votes.
+    /// Replicates transactions and votes.
     Follower,
-    /// Stands for election.
+    /// Is campaigning to become leader.
     Candidate,
     /// Replicates transactions, but does not vote.
     Learner,
@@ -35,13 +35,13 @@ impl From<ServerState> for GroupRole {
     }
 }
 
-/// Leader and members of a group, as this node knows them. Nodes are named by their node IDs.
+/// This node's view of the group's leader and members, identified by node ID.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupView {
-    /// Raft term.
+    /// The current Raft term.
     pub term: u64,
-    /// The leader of the term, if it is known.
+    /// The current term's leader, if known.
     pub leader: Option<String>,
     /// Members that vote.
     pub voters: BTreeSet<String>,
@@ -49,57 +49,54 @@ pub struct GroupView {
     pub learners: BTreeSet<String>,
 }
 
-/// Status of a group, as this node knows it. Nodes are named by their node IDs.
+/// This node's view of the group status. Nodes are identified by node ID.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupStatus {
-    /// This node.
     pub node_id: String,
-    /// Raft ID of this node.
     pub raft_id: u64,
-    /// Role of this node.
     pub role: GroupRole,
-    /// Raft term.
+    /// The current Raft term.
     pub term: u64,
-    /// View in which the leader of this term orders transactions.
+    /// The ledger view in which the current term's leader orders transactions.
     pub view: u64,
-    /// The leader of the term, if it is known.
+    /// The current term's leader, if known.
     pub leader: Option<String>,
-    /// All members.
+    /// All members, keyed by node ID.
     pub members: BTreeMap<String, GroupMember>,
-    /// Whether this node is the leader and a majority has answered it lately. Otherwise it accepts no transactions.
+    /// Whether this node is the leader and has recently heard from a majority. If not, it rejects transactions.
     pub has_quorum: bool,
-    /// Whether a leader acts: this node with a majority, or another one that has given a sign of life lately.
+    /// Whether the group has a working leader, which is either this node with a quorum or another node that has
+    /// recently sent a heartbeat.
     pub hears_leader: bool,
-    /// Whether a change of the voters is in progress.
+    /// Whether a voter change is in progress.
     pub is_changing: bool,
 }
 
-/// A member of a group.
+/// Replication status of one group member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupMember {
-    /// Raft ID.
     pub raft_id: u64,
-    /// Whether it votes.
     pub is_voter: bool,
-    /// Number of log entries that it lacks; known on the leader only.
+    /// Number of log entries that the member is missing. Only known on the leader.
     pub lag: Option<u64>,
-    /// Time since it has answered; `None` for this node, and if it never did.
+    /// Time since the member last responded. `None` for this node and for members that have never responded.
     pub last_answer: Option<Duration>,
-    /// Time for which it has not answered the leader, or since the leader has asked it for the first time; known on the
-    /// leader only.
+    /// Time since the member last responded to the leader, or since the leader first pinged it. Only known on the
+    /// leader.
     pub silence: Option<Duration>,
 }
 
-/// Names nodes by their node IDs.
+/// Maps Raft IDs to node IDs.
 pub(super) struct Names<'a> {
     pub(super) own: (u64, &'a str),
     pub(super) members: &'a Membership<u64, BasicNode>,
 }
 
 impl Names<'_> {
-    /// Returns the node ID of a member; `None` if it is unknown, as for the creator of a group before others join.
+    /// Returns the node ID for a Raft ID, or `None` if it is unknown. The group creator's node ID is unknown until
+    /// other nodes join.
     pub(super) fn of(&self, id: u64) -> Option<String> {
         if id == self.own.0 {
             return Some(self.own.1.to_owned());
@@ -121,7 +118,6 @@ impl Names<'_> {
 }
 
 impl Group {
-    /// Returns the current status.
     pub(crate) fn status(&self) -> GroupStatus {
         let now = self.raft.metrics().borrow().clone();
         let members = now.membership_config.membership();
@@ -155,7 +151,7 @@ impl Group {
         };
         let is_leader = now.state == ServerState::Leader;
         let has_quorum = is_leader && !self.links.is_silent();
-        // The other nodes elect another leader within this time.
+        // The other nodes elect a new leader within this time.
         let patience = self.links.timing().patience * 3;
         let hears_leader = if is_leader {
             has_quorum

@@ -1,35 +1,35 @@
-//! The rule by which a leader chooses the voters of its group, whether it follows the ledger or prepares a new ledger secret.
+//! The rule by which a leader chooses the group's voters. It applies both when the leader tracks membership in the
+//! ledger and when it prepares a new ledger secret.
 //!
-//! Their number is odd. An even group survives no more failures than the next smaller one, and two voters survive none at all.
+//! The number of voters is always odd. An even number tolerates no more failures than the next smaller number, and two
+//! voters tolerate none.
 
 use std::collections::BTreeSet;
 
-/// How far a member of a group follows the leader.
+/// How well a group member is keeping up with the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MemberHealth {
-    /// It has nearly all of the log.
+    /// The member has nearly the entire log.
     Current,
-    /// It answers and receives earlier entries.
+    /// The member is responding but still receiving older entries.
     Behind,
-    /// It has not answered lately.
+    /// The member has not responded recently.
     Silent,
-    /// It has not answered for so long that another node takes its place.
+    /// The member has been unresponsive for so long that another node should replace it.
     Lost,
 }
 
-/// A member that may vote.
+/// A member that is eligible to become or remain a voter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EligibleMember<Id> {
-    /// Its ID.
     pub id: Id,
-    /// Whether it votes already.
+    /// Whether the member is currently a voter.
     pub is_voter: bool,
-    /// How far it follows the leader.
     pub health: MemberHealth,
 }
 
-/// Returns the members that should vote: all, or all but the last one in order of preference. A majority of them may be silent: the
-/// voters stay as they are then.
+/// Returns the members that should be voters. This is all eligible members, minus the least preferred member if their
+/// number is even. If a majority of the result is unresponsive, the voter set stays as it is.
 #[must_use]
 pub fn choose_voters<Id: Ord + Copy>(leader: Id, eligible: &[EligibleMember<Id>]) -> BTreeSet<Id> {
     let mut ranked: Vec<_> = eligible.iter().collect();
@@ -43,7 +43,8 @@ pub fn choose_voters<Id: Ord + Copy>(leader: Id, eligible: &[EligibleMember<Id>]
     ranked.into_iter().take(odd).map(|member| member.id).collect()
 }
 
-/// Orders members: the leader, voters that answer, members without a vote, and voters that are lost.
+/// Ranks a member by preference as a voter, lowest first: the leader, responsive voters, non-voters, and finally lost
+/// voters.
 fn rank<Id: Eq + Copy>(leader: Id, member: &EligibleMember<Id>) -> u8 {
     match (member.is_voter, member.health) {
         _ if member.id == leader => 0,

@@ -1,4 +1,4 @@
-//! The index of one chunk file: the writes to watched keys, and the places and Merkle leaves of its entries.
+//! The index for one chunk file, which holds the writes to watched keys and each entry's offset and Merkle leaf.
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
@@ -10,13 +10,13 @@ use super::{EntryLocation, Keys, TransactionQuery, key_writes::KeyWrites};
 /// Writes by map and key.
 pub(super) type Writes = BTreeMap<Box<str>, KeyWrites>;
 
-/// Time in a COSE signature of the service, by the clock of the node: seconds since 1970, up to the year 2106; 0 if the
-/// signature has none, as those of early CCF versions.
+/// The timestamp in one of the service's COSE signatures, in Unix seconds by the node's clock (representable until
+/// 2106). 0 if the signature has no timestamp, as in early CCF versions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SigningTime(pub(super) u32);
 
 impl SigningTime {
-    /// Reads the time in a value of [`COSE_SIGNATURES`](ledger::tables::COSE_SIGNATURES).
+    /// Extracts the timestamp from a [`COSE_SIGNATURES`](ledger::tables::COSE_SIGNATURES) value.
     pub(crate) fn read(signature: Option<&[u8]>) -> Self {
         let message = signature.and_then(|json| cose_bytes(json).ok());
         let message = message.and_then(|bytes| Sign1::from_bytes(&bytes).ok());
@@ -25,12 +25,12 @@ impl SigningTime {
             .map_or_else(Self::default, Self::from_seconds)
     }
 
-    /// Converts seconds since 1970. Times before that are unknown.
+    /// Converts a Unix time in seconds. Times before 1970 are treated as unknown.
     pub(crate) fn from_seconds(seconds: i64) -> Self {
         Self(u32::try_from(seconds.max(0)).unwrap_or(u32::MAX))
     }
 
-    /// Returns the seconds since 1970, if the time is known.
+    /// Returns the Unix time in seconds, if known.
     pub(crate) fn seconds(self) -> Option<i64> {
         (self.0 > 0).then_some(i64::from(self.0))
     }
@@ -41,17 +41,18 @@ impl SigningTime {
     }
 }
 
-/// The writes to watched keys in one chunk, 4 bytes for each, and when they were signed.
+/// The writes to watched keys in one chunk (4 bytes per write), and the times at which they were signed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ChunkWrites {
     pub(super) start: u64,
-    /// Position of the last signature with the same time as those before it, and that time.
+    /// One element per run of signatures with the same timestamp, holding the position of the run's last signature and
+    /// that timestamp.
     times: Vec<(u32, SigningTime)>,
     pub(super) writes: Writes,
 }
 
 impl ChunkWrites {
-    /// Creates an empty index for the chunk that starts with this seqno.
+    /// Creates an empty index for the chunk that starts at seqno `start`.
     pub(super) fn new(start: u64) -> Self {
         Self {
             start,
@@ -60,12 +61,12 @@ impl ChunkWrites {
         }
     }
 
-    /// Returns the first seqno.
+    /// Returns the chunk's first seqno.
     pub(super) fn start(&self) -> u64 {
         self.start
     }
 
-    /// Records when a signature transaction was made, which is later than all previous ones.
+    /// Records the timestamp of a signature transaction. `position` must follow all previously recorded signatures.
     pub(super) fn record_signature(&mut self, position: u32, time: SigningTime) {
         match self.times.last_mut().filter(|(_, last)| *last == time) {
             Some((last, _)) => *last = position,
@@ -73,7 +74,6 @@ impl ChunkWrites {
         }
     }
 
-    /// Records a write to a watched key.
     pub(super) fn record_write(&mut self, map: &str, key: &[u8], seqno: u64) {
         let Some(position) = self.position(seqno) else { return };
         if !self.writes.contains_key(map) {
@@ -83,7 +83,7 @@ impl ChunkWrites {
         keys.into_iter().for_each(|keys| keys.record(key, position));
     }
 
-    /// Returns the same writes in less memory, for a complete chunk.
+    /// Returns a compact copy, for use once the chunk is complete.
     pub(crate) fn packed(&self) -> Self {
         let writes = self.writes.iter().map(|(map, keys)| (map.clone(), keys.packed()));
         Self {
@@ -93,7 +93,8 @@ impl ChunkWrites {
         }
     }
 
-    /// Returns the time of the first signature transaction at or after a seqno; `None` if the chunk has none.
+    /// Returns the timestamp of the first signature transaction at or after `seqno`, or `None` if the chunk has no such
+    /// signature.
     pub(super) fn time_of(&self, seqno: u64) -> Option<SigningTime> {
         let at = self
             .times
@@ -101,7 +102,7 @@ impl ChunkWrites {
         self.times.get(at).map(|(_, time)| *time)
     }
 
-    /// Returns the seqnos of the transactions that a query selects, newest first. All of them are at most `query.to`.
+    /// Returns the seqnos of the transactions that match `query`, newest first. No seqno exceeds `query.to`.
     pub(crate) fn select(&self, query: &TransactionQuery<'_>) -> Vec<u64> {
         if query
             .since
@@ -142,13 +143,13 @@ impl ChunkWrites {
         positions.get(first..end).unwrap_or_default().iter().map(seqno)
     }
 
-    /// Returns the position of a seqno in the chunk.
+    /// Returns the position of `seqno` relative to the start of the chunk.
     pub(super) fn position(&self, seqno: u64) -> Option<u32> {
         u32::try_from(seqno.checked_sub(self.start)?).ok()
     }
 }
 
-/// Where the entries of one chunk file are, their Merkle leaves, and which of them are signatures: 36 bytes for each
+/// The file offsets and Merkle leaves of one chunk's entries, and which entries are signatures. Takes 36 bytes per
 /// transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ChunkEntries {
@@ -156,12 +157,12 @@ pub(crate) struct ChunkEntries {
     pub(super) leaves: Vec<Digest>,
     /// Offset of each entry in the file.
     pub(super) offsets: Vec<u32>,
-    /// Positions of signature transactions. They count from the start of the chunk.
+    /// Positions of the signature transactions, relative to the start of the chunk.
     pub(super) signatures: Vec<u32>,
 }
 
 impl ChunkEntries {
-    /// Creates an empty table for the chunk that starts with this seqno.
+    /// Creates an empty table for the chunk that starts at seqno `start`.
     pub(super) fn new(start: u64) -> Self {
         Self {
             start,
@@ -171,29 +172,26 @@ impl ChunkEntries {
         }
     }
 
-    /// Returns the first seqno.
+    /// Returns the chunk's first seqno.
     pub(crate) fn start(&self) -> u64 {
         self.start
     }
 
-    /// Returns the last seqno; `start - 1` for an empty chunk.
+    /// Returns the chunk's last seqno, or `start - 1` if the chunk is empty.
     pub(crate) fn last(&self) -> u64 {
         self.start + self.leaves.len() as u64 - 1
     }
 
-    /// Returns all leaves, in order.
     pub(crate) fn all_leaves(&self) -> &[Digest] {
         &self.leaves
     }
 
-    /// Appends the next entry.
     pub(super) fn append(&mut self, offset: u64, leaf: Digest) {
         // Chunk files are at most 4 GiB.
         self.offsets.push(u32::try_from(offset).unwrap_or(u32::MAX));
         self.leaves.push(leaf);
     }
 
-    /// Returns the location of an entry.
     pub(crate) fn locate(&self, seqno: u64) -> Option<EntryLocation> {
         let index = usize::try_from(seqno.checked_sub(self.start)?).ok()?;
         Some(EntryLocation {
@@ -203,14 +201,14 @@ impl ChunkEntries {
         })
     }
 
-    /// Returns the leaves of those transactions in a range that the chunk has.
+    /// Returns the Merkle leaves for the part of `range` that lies within this chunk.
     pub(crate) fn leaves(&self, range: Range<u64>) -> &[Digest] {
         let position = |seqno: u64| usize::try_from(seqno.saturating_sub(self.start)).unwrap_or(usize::MAX);
         let end = position(range.end).min(self.leaves.len());
         self.leaves.get(position(range.start)..end).unwrap_or_default()
     }
 
-    /// Returns the first signature transaction at or after a seqno.
+    /// Returns the seqno of the first signature transaction at or after `seqno`.
     pub(crate) fn signature_covering(&self, seqno: u64) -> Option<u64> {
         let seqnos = |position: &u32| self.start + u64::from(*position);
         let at = self.signatures.partition_point(|position| seqnos(position) < seqno);
@@ -226,7 +224,7 @@ pub(crate) struct ChunkIndex {
 }
 
 impl ChunkIndex {
-    /// Creates an empty index for the chunk that starts with this seqno.
+    /// Creates an empty index for the chunk that starts at seqno `start`.
     pub(crate) fn new(start: u64) -> Self {
         Self {
             entries: ChunkEntries::new(start),
@@ -234,18 +232,17 @@ impl ChunkIndex {
         }
     }
 
-    /// Returns the last seqno; one less than the first for an empty chunk.
+    /// Returns the chunk's last seqno, or one less than its first seqno if the chunk is empty.
     pub(crate) fn last(&self) -> u64 {
         self.entries.last()
     }
 
-    /// Appends the leaves to a tree, which then keeps only the last one.
+    /// Appends this chunk's leaves to `tree`, and then prunes the tree to its last leaf.
     pub(crate) fn append_to(&self, tree: &mut Tree) {
         self.entries.all_leaves().iter().for_each(|leaf| tree.append(*leaf));
         tree.forget(tree.size() - 1);
     }
 
-    /// Appends the next entry.
     pub(crate) fn append(&mut self, offset: u64, leaf: Digest) {
         self.entries.append(offset, leaf);
     }
@@ -258,32 +255,33 @@ impl ChunkIndex {
         }
     }
 
-    /// Records a write to a watched key.
     pub(crate) fn record_write(&mut self, map: &str, key: &[u8], seqno: u64) {
         self.writes.record_write(map, key, seqno);
     }
 }
 
-/// A complete chunk. Its writes stay in memory. Its entries are in its index file, once that is written.
+/// The index of a complete chunk. The writes stay in memory, whereas the entries move to the chunk's index file once
+/// that file is written.
 #[derive(Debug, Clone)]
 pub(crate) struct CompleteChunk {
-    /// Last seqno.
+    /// The chunk's last seqno.
     pub(crate) last: u64,
     pub(crate) writes: Arc<ChunkWrites>,
     pub(crate) entries: EntryTable,
 }
 
-/// Where the entries of a complete chunk are.
+/// Where a complete chunk's entry table is stored.
 #[derive(Debug, Clone)]
 pub(crate) enum EntryTable {
-    /// In memory.
+    /// The entries are in memory.
     Held(Arc<ChunkEntries>),
-    /// In the index file. The host can change it, so this is its [digest](ChunkEntries::digest).
+    /// The entries are in the index file. The host can modify that file, so their [digest](ChunkEntries::digest) is
+    /// retained for verification.
     Stored(Digest),
 }
 
 impl CompleteChunk {
-    /// Returns the first seqno.
+    /// Returns the chunk's first seqno.
     pub(crate) fn start(&self) -> u64 {
         self.writes.start()
     }

@@ -1,4 +1,4 @@
-//! The binary form of the index of a chunk.
+//! Binary encoding of a chunk index.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +9,14 @@ use super::{
     key_writes::KeyWrites,
 };
 
-/// Binary encoding, little-endian: number of entries (4 bytes), their leaves (32 each) and offsets (4 each); number of
-/// signatures (4), their positions (4 each) and times (4 each); number of maps (4), each with its name, number of keys
-/// (4), and for each key the number of writes (4) and their positions (4 each). Names and keys are prefixed with their
-/// length (4).
+/// Encodes a chunk index. Integers are 4 bytes, little-endian. The layout is:
+///
+/// - The number of entries, followed by their leaves (32 bytes each) and their offsets.
+/// - The number of signatures, followed by their positions and their times.
+/// - The number of maps. Each map consists of its name and its number of keys, followed by each key with its number of
+///   writes and their positions.
+///
+/// Names and keys are prefixed with their length.
 pub(crate) fn encode(entries: &ChunkEntries, writes: &ChunkWrites) -> Vec<u8> {
     let mut out = entries.to_bytes();
     let times = entries
@@ -33,7 +37,7 @@ pub(crate) fn encode(entries: &ChunkEntries, writes: &ChunkWrites) -> Vec<u8> {
 }
 
 impl ChunkEntries {
-    /// Encodes the entries, up to the positions of the signatures.
+    /// Encodes the first part of the index format, up to and including the signature positions.
     fn to_bytes(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(64 + 36 * self.leaves.len() + 8 * self.signatures.len());
         count(&mut out, self.leaves.len());
@@ -45,14 +49,14 @@ impl ChunkEntries {
         out
     }
 
-    /// Returns the digest by which a node knows the entries again when it has only kept them on disk.
+    /// Returns the digest that a node uses to verify the entries when it reads them back from disk.
     pub(crate) fn digest(&self) -> Digest {
         crypto::sha256(&self.to_bytes())
     }
 }
 
 impl ChunkIndex {
-    /// Decodes the index of the chunk that starts with `start`; `None` if the bytes are malformed.
+    /// Decodes the index of the chunk that starts at seqno `start`. Returns `None` if `bytes` is malformed.
     pub(crate) fn from_bytes(start: u64, bytes: &[u8]) -> Option<Self> {
         let mut cursor = Cursor(bytes);
         let entries = cursor.count()?;
@@ -89,7 +93,7 @@ impl ChunkIndex {
 }
 
 fn count(out: &mut Vec<u8>, count: usize) {
-    // All counts are limited by the size of a chunk file, which is at most 4 GiB.
+    // Counts fit in a `u32` because a chunk file is at most 4 GiB.
     out.extend_from_slice(&u32::try_from(count).unwrap_or(u32::MAX).to_le_bytes());
 }
 

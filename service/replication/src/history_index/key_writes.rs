@@ -1,18 +1,18 @@
-//! The writes to the keys of one map in one chunk.
+//! Per-key write positions for one map within one chunk.
 
 use std::collections::BTreeMap;
 
-/// The positions of the writes to each key, in order. They count from the start of the chunk.
+/// The positions of the writes to each key, in ascending order and relative to the start of the chunk.
 #[derive(Debug, Clone)]
 pub(super) enum KeyWrites {
-    /// Writes to which more may be added.
+    /// The growable representation, to which writes can still be added.
     Recorded(BTreeMap<Box<[u8]>, Vec<u32>>),
-    /// Writes of a complete chunk, in a third of the memory.
+    /// The compact representation for complete chunks, which uses a third of the memory.
     Packed(PackedKeys),
 }
 
 impl KeyWrites {
-    /// Adds a write, which is later than all others.
+    /// Adds a write. `position` must follow all previously recorded writes.
     pub(super) fn record(&mut self, key: &[u8], position: u32) {
         if let Self::Packed(packed) = self {
             let keys = packed.iter().map(|(key, positions)| (key.into(), positions.to_vec()));
@@ -25,12 +25,12 @@ impl KeyWrites {
         }
     }
 
-    /// Returns the same writes in less memory.
+    /// Returns a compact copy.
     pub(super) fn packed(&self) -> Self {
         Self::Packed(self.iter().collect())
     }
 
-    /// Returns the positions of the writes to a key.
+    /// Returns the positions of the writes to `key`.
     pub(super) fn positions(&self, key: &[u8]) -> &[u32] {
         match self {
             Self::Recorded(keys) => keys.get(key).map_or(&[], Vec::as_slice),
@@ -38,7 +38,7 @@ impl KeyWrites {
         }
     }
 
-    /// Iterates over the keys, in order.
+    /// Iterates over the keys in ascending order, each with its write positions.
     pub(super) fn iter(&self) -> Box<dyn Iterator<Item = (&[u8], &[u32])> + '_> {
         match self {
             Self::Recorded(keys) => Box::new(keys.iter().map(|(key, positions)| (&**key, positions.as_slice()))),
@@ -55,18 +55,19 @@ impl PartialEq for KeyWrites {
 
 impl Eq for KeyWrites {}
 
-/// Keys and positions, each one after the other.
+/// All keys and all write positions, concatenated into two flat arrays.
 #[derive(Debug, Clone)]
 pub(super) struct PackedKeys {
     keys: Box<[u8]>,
     positions: Box<[u32]>,
-    /// Where the parts of `keys` and `positions` end that belong together, by key. Each starts at the end of the previous one.
+    /// For each key, the end offsets of its slices in `keys` and `positions`. Each slice starts where the previous
+    /// slice ends.
     ends: Box<[(u32, u32)]>,
 }
 
 impl PackedKeys {
     fn positions(&self, key: &[u8]) -> &[u32] {
-        // The first part whose key is not smaller.
+        // Binary search for the first key that is not less than `key`.
         let mut from = 0;
         let mut to = self.ends.len();
         while from < to {
@@ -84,7 +85,7 @@ impl PackedKeys {
         (0..self.ends.len()).filter_map(move |index| self.part(index))
     }
 
-    /// Returns a key and its positions.
+    /// Returns the key at `index` and its write positions.
     fn part(&self, index: usize) -> Option<(&[u8], &[u32])> {
         let (key_end, positions_end) = *self.ends.get(index)?;
         let previous = index.checked_sub(1).and_then(|previous| self.ends.get(previous));
@@ -95,10 +96,10 @@ impl PackedKeys {
     }
 }
 
-/// The keys must ascend.
+/// The iterator must yield keys in ascending order.
 impl<'a> FromIterator<(&'a [u8], &'a [u32])> for PackedKeys {
     fn from_iter<I: IntoIterator<Item = (&'a [u8], &'a [u32])>>(writes: I) -> Self {
-        // All lengths are limited by the size of a chunk file, which is at most 4 GiB.
+        // Lengths fit in a `u32` because a chunk file is at most 4 GiB.
         let end = |length: usize| u32::try_from(length).unwrap_or(u32::MAX);
         let mut keys = Vec::new();
         let mut positions = Vec::new();

@@ -12,7 +12,7 @@ fn history() -> HistoryIndex {
     history
 }
 
-/// The same ledger, started from a snapshot after the third transaction.
+/// Builds an index of the same ledger as `history`, but started from a snapshot taken after the third transaction.
 fn from_snapshot() -> HistoryIndex {
     let mut tree = Tree::new();
     (0..3).for_each(|_| tree.append([1; 32]));
@@ -21,7 +21,7 @@ fn from_snapshot() -> HistoryIndex {
     history
 }
 
-/// Looks up something in the entries, which are all in memory.
+/// Applies `find` to the entries of the chunk that contains `seqno`. All entries must be in memory.
 fn look_up<T>(
     history: &HistoryIndex,
     seqno: u64,
@@ -169,7 +169,7 @@ fn all(from: u64, to: u64) -> HistoryRange {
     }
 }
 
-/// Every third transaction writes the key; a chunk has seven transactions.
+/// Builds an index with seven transactions per chunk, in which every third transaction writes the same key.
 fn written() -> HistoryIndex {
     let mut history = HistoryIndex::default();
     for seqno in 1..=50 {
@@ -235,7 +235,7 @@ fn the_newest_writes_are_available_before_the_prefix_is_indexed() {
     );
 }
 
-/// Searches the open chunk and then the complete ones.
+/// Runs a query over the open chunk and then over the complete chunks.
 fn select<'a>(
     history: &HistoryIndex,
     to: u64,
@@ -283,7 +283,7 @@ fn queries_select_transactions_by_key_and_time() {
         [8, 6, 4, 2]
     );
     assert_eq!(select(&history, 11, None, &|_| Keys::Only(&only)), [9, 6, 3]);
-    // A transaction has the time of the next signature.
+    // A transaction's time is the timestamp of the next signature.
     assert_eq!(select(&history, 99, Some(1008), &|_| Keys::All), [12, 11, 10, 9, 8, 7]);
     assert_eq!(select(&history, 99, Some(2000), &|_| Keys::All), [0u64; 0]);
     assert_eq!(

@@ -1,4 +1,4 @@
-//! Indexes complete chunks in the background, and reads the tables of their entries.
+//! Indexes complete chunks in the background, and reads their entry tables back from the index files.
 
 use std::sync::{Arc, Mutex};
 
@@ -17,31 +17,31 @@ use crate::{
     store::EntryReader,
 };
 
-/// Attempts to read the chunks before the snapshot while the disk reports I/O errors.
+/// Maximum number of attempts to read the chunks before the snapshot while the disk reports I/O errors.
 const MAX_READ_ATTEMPTS: u32 = 30;
 
-/// Transactions whose entries stay in memory after they were asked for: 9 MiB.
+/// Maximum number of transactions in the cache of recently used entry tables (9 MiB).
 const MAX_RECENT: usize = 1 << 18;
 
-/// Indexes the ledger before the snapshot that the node started from, then moves the entries of each complete chunk from
+/// Indexes the ledger that precedes the node's startup snapshot, and then moves each complete chunk's entries from
 /// memory to an index file.
 pub(crate) struct Indexer {
     files: Arc<IndexFiles>,
     reader: EntryReader,
     /// Chunks before the snapshot that are not indexed yet.
     prefix: Vec<ChunkName>,
-    /// Remaining attempts after I/O errors.
+    /// Number of retries left after I/O errors.
     attempts_left: u32,
-    /// Last seqno whose index file was written or attempted.
+    /// Last seqno for which writing an index file has been attempted.
     written: u64,
-    /// Leaves up to that one.
+    /// Merkle block roots for the leaves up to `written`.
     blocks: BlockRoots,
 }
 
-/// Returns `false` once the node is stopping.
+/// Callback that returns `false` once the node is stopping.
 type KeepRunning<'a> = &'a dyn Fn() -> bool;
 
-/// The indexed prefix: its chunks, and the roots of its blocks of leaves.
+/// Index of the ledger before the snapshot, consisting of its chunks and its Merkle block roots.
 #[derive(Default)]
 struct Prefix {
     chunks: Vec<CompleteChunk>,
@@ -50,7 +50,7 @@ struct Prefix {
 }
 
 impl Prefix {
-    /// Adds a chunk whose index file exists, or was attempted.
+    /// Adds a chunk whose index file exists, or for which a write has at least been attempted.
     fn push(&mut self, ChunkIndex { entries, writes }: ChunkIndex) {
         let (chunk, roots) = stored(&entries, &writes, &mut self.blocks);
         self.chunks.push(chunk);
@@ -58,7 +58,8 @@ impl Prefix {
     }
 }
 
-/// Returns a chunk without its entries, and the roots of the blocks that they complete.
+/// Builds a [`CompleteChunk`] that holds only the digest of its entries. Also returns the roots of the Merkle blocks
+/// that those entries complete.
 fn stored(entries: &ChunkEntries, writes: &ChunkWrites, blocks: &mut BlockRoots) -> (CompleteChunk, Vec<Digest>) {
     let roots = blocks.append(entries.start(), entries.all_leaves());
     (
@@ -71,11 +72,11 @@ fn stored(entries: &ChunkEntries, writes: &ChunkWrites, blocks: &mut BlockRoots)
     )
 }
 
-/// The chunks lead to another Merkle root than that of the snapshot.
+/// The chunks do not reproduce the snapshot's Merkle root.
 struct RootMismatch;
 
 impl Indexer {
-    /// Creates an indexer. `prefix` has the complete chunks before the snapshot, if the node started from one.
+    /// Creates an indexer. `prefix` lists the complete chunks before the snapshot, if the node started from a snapshot.
     pub(crate) fn new(options: &IndexOptions, reader: EntryReader, prefix: Vec<ChunkName>) -> Result<Self> {
         Ok(Self {
             files: Arc::new(IndexFiles::new(options)?),
@@ -87,17 +88,17 @@ impl Indexer {
         })
     }
 
-    /// Returns what reads the entries back.
+    /// Returns a reader for the entry tables that this indexer stores.
     pub(crate) fn tables(&self) -> EntryTables {
         EntryTables::new(self.files.clone(), self.reader.clone())
     }
 
-    /// Performs all pending work.
+    /// Performs all pending indexing work.
     pub(crate) fn work(&mut self, shared: &ReplicaState, keep_running: KeepRunning<'_>) {
         if !self.prefix.is_empty() {
             self.load_prefix(shared, keep_running);
         }
-        // Leaves are needed in order, so later chunks wait for the prefix.
+        // Merkle leaves must be appended in order, so later chunks wait until the prefix is indexed.
         while self.prefix.is_empty() && keep_running() {
             // Each iteration handles one complete chunk.
             let Some(chunk) = shared.history().complete_chunk_after(self.written) else {
@@ -114,7 +115,7 @@ impl Indexer {
         }
     }
 
-    /// Returns whether chunks before the snapshot are left to index after an I/O error.
+    /// Returns whether any chunks before the snapshot remain to be indexed after an I/O error.
     pub(crate) fn has_unread_prefix(&self) -> bool {
         !self.prefix.is_empty()
     }
@@ -148,7 +149,8 @@ impl Indexer {
         }
     }
 
-    /// Returns the index of the prefix, which leads to `root` at `seqno`; `None` if the node is stopping.
+    /// Builds the index of the ledger before the snapshot, and verifies that its Merkle root at `seqno` is `root`.
+    /// Returns `None` if the node is stopping.
     fn read_prefix(
         &mut self,
         prefix: &[ChunkName],
@@ -157,15 +159,15 @@ impl Indexer {
         keep_running: KeepRunning<'_>,
     ) -> Result<Option<Prefix>> {
         match self.read_with_index_files(prefix, shared, root, keep_running)? {
-            // Some index file is wrong: the chunk files decide.
+            // At least one index file is wrong, so rebuild from the authoritative chunk files.
             Some(Err(RootMismatch)) => self.rebuild_from_chunks(prefix, shared, (seqno, root), keep_running),
             Some(Ok(indexed)) => Ok(Some(indexed)),
             None => Ok(None),
         }
     }
 
-    /// Reads the prefix from its index files, and from the chunk file where there is none. Returns `None` if the node
-    /// is stopping.
+    /// Reads the prefix from its index files, falling back to the chunk file for any chunk without an index file.
+    /// Returns `None` if the node is stopping.
     fn read_with_index_files(
         &mut self,
         prefix: &[ChunkName],
@@ -199,8 +201,8 @@ impl Indexer {
         }))
     }
 
-    /// Rebuilds the index of the prefix from the chunk files, and replaces index files that differ. A wrong chunk gives a
-    /// wrong index file, which does not lead to the root either.
+    /// Rebuilds the prefix's index from the chunk files, replacing any index files that differ. A corrupt chunk yields
+    /// a corrupt index file, but that file will fail the Merkle root check too.
     fn rebuild_from_chunks(
         &mut self,
         prefix: &[ChunkName],
@@ -239,13 +241,14 @@ impl Indexer {
     }
 }
 
-// Tables of entries.
+// Entry tables.
 
-/// Reads the entries of complete chunks from their index files, or from the chunk file where that is damaged.
+/// Reads the entry tables of complete chunks from their index files, falling back to the chunk file if an index file is
+/// damaged.
 pub(crate) struct EntryTables {
     files: Arc<IndexFiles>,
     reader: EntryReader,
-    /// Entries that were asked for, the latest first.
+    /// LRU cache of entry tables, most recently used first.
     recent: Mutex<Vec<Arc<ChunkEntries>>>,
 }
 
@@ -258,10 +261,10 @@ impl EntryTables {
         }
     }
 
-    /// Returns the entries of a complete chunk. Blocks on file I/O.
+    /// Returns a complete chunk's entry table. Blocks on file I/O.
     ///
     /// # Errors
-    /// The chunk file is unreadable, or was changed after it was written.
+    /// Fails if the chunk file is unreadable or was modified after it was written.
     pub(crate) fn get(&self, chunk: &CompleteChunk) -> Result<Arc<ChunkEntries>> {
         let digest = match &chunk.entries {
             EntryTable::Held(entries) => return Ok(entries.clone()),
@@ -275,8 +278,8 @@ impl EntryTables {
         Ok(entries)
     }
 
-    /// Returns the entries of a chunk if they were asked for lately, and makes them the latest. Other queries find them at any
-    /// moment.
+    /// Returns a chunk's entry table if it is cached, and marks it as most recently used. The table stays visible to
+    /// concurrent queries throughout.
     fn known(&self, start: u64) -> Option<Arc<ChunkEntries>> {
         let mut recent = lock(&self.recent);
         let entries = take(&mut recent, start)?;
@@ -307,15 +310,15 @@ impl EntryTables {
     }
 }
 
-/// Removes and returns the entries of a chunk.
+/// Removes and returns the cached entry table of the chunk that starts at `start`.
 fn take(recent: &mut Vec<Arc<ChunkEntries>>, start: u64) -> Option<Arc<ChunkEntries>> {
     let at = recent.iter().position(|entries| entries.start() == start)?;
     Some(recent.remove(at))
 }
 
-/// Inserts entries in front, and removes the oldest ones beyond the limit.
+/// Inserts an entry table at the front of the cache, and evicts the oldest tables that exceed the limit.
 fn keep(recent: &mut Vec<Arc<ChunkEntries>>, entries: &Arc<ChunkEntries>) {
-    // Another query may have read them meanwhile.
+    // A concurrent query may have cached the same table in the meantime.
     take(recent, entries.start());
     recent.insert(0, entries.clone());
     let mut transactions = 0;

@@ -17,7 +17,7 @@ const INDEX: &str = "/index";
 
 const LEDGER: &str = "/ledger";
 
-/// A ledger on a simulated disk, with complete chunks only.
+/// A ledger on a simulated disk that contains only complete chunks.
 #[derive(Clone)]
 struct TestLedger {
     disk: SimDisk,
@@ -27,7 +27,7 @@ struct TestLedger {
 }
 
 impl TestLedger {
-    /// Creates a ledger with this number of chunks.
+    /// Creates a ledger with the given number of chunks.
     fn new(chunks: usize) -> Self {
         let disk = SimDisk::new();
         disk.create_dir(Path::new(LEDGER)).unwrap();
@@ -43,7 +43,7 @@ impl TestLedger {
         ledger
     }
 
-    /// Copies the ledger, to continue it differently.
+    /// Copies the ledger so that the copy can diverge from the original.
     fn fork(&self) -> Self {
         Self {
             disk: self.disk.copy(),
@@ -117,7 +117,7 @@ impl TestLedger {
         }
     }
 
-    /// Shared state of a node that starts with this index.
+    /// Builds the replica state for a node that starts with the index `history`.
     fn shared(&self, history: HistoryIndex) -> Arc<ReplicaState> {
         let committed = CommittedState {
             state: self.state.clone(),
@@ -141,12 +141,12 @@ impl TestLedger {
         Indexer::new(&self.options(), self.entry_reader(), prefix).unwrap()
     }
 
-    /// Answers queries from an index.
+    /// Returns a reader that serves historical queries from the index in `shared`.
     fn reader(&self, shared: Arc<ReplicaState>) -> HistoryReader {
         HistoryReader::new(shared, self.entry_reader(), self.indexer(Vec::new()).tables())
     }
 
-    /// Simulates a start without a snapshot: all transactions are indexed, and their entries moved to index files.
+    /// Simulates startup without a snapshot, which indexes all transactions and moves their entries to index files.
     fn write_index(&self) -> Arc<ReplicaState> {
         let shared = self.shared(self.history.clone());
         self.indexer(Vec::new()).work(&shared, &|| true);
@@ -154,7 +154,7 @@ impl TestLedger {
         shared
     }
 
-    /// Simulates a start from a snapshot at the end of the ledger.
+    /// Simulates startup from a snapshot taken at the end of the ledger.
     fn start(&self) -> Arc<ReplicaState> {
         let shared = self.shared(HistoryIndex::after_snapshot(
             self.history.view_history(),
@@ -164,7 +164,7 @@ impl TestLedger {
         shared
     }
 
-    /// Asserts that a start from a snapshot ends with a complete and correct index.
+    /// Asserts that startup from a snapshot produces a complete and correct index.
     #[track_caller]
     fn assert_indexed_after_start(&self) {
         let shared = self.start();
@@ -193,7 +193,7 @@ impl TestLedger {
         }
     }
 
-    /// Asserts that an index gives the same answers as one that has everything in memory.
+    /// Asserts that the index in `shared` returns the same results as a fully in-memory index.
     #[track_caller]
     fn assert_answers(&self, shared: &Arc<ReplicaState>) {
         let found = self.reader(shared.clone());
@@ -206,7 +206,8 @@ impl TestLedger {
         }
     }
 
-    /// Asserts that a start from a snapshot cannot index the prefix and refuses all queries; returns the reason.
+    /// Asserts that, after startup from a snapshot, the prefix cannot be indexed and all queries fail. Returns the
+    /// error message.
     fn indexing_error(&self) -> String {
         let history = self.reader(self.start());
         let Err(QueryError::Unreadable(why)) = history.locate(1) else {
@@ -269,7 +270,7 @@ fn missing_index_files_are_rebuilt() {
         ledger.assert_indexed_after_start();
         assert_eq!(ledger.index(), files, "it was made again");
     }
-    // Rebuilt index files suffice without the chunk files.
+    // The rebuilt index files are sufficient even without the chunk files.
     ledger.chunk_files().iter().for_each(|file| ledger.put(file, b""));
     ledger.assert_indexed_after_start();
 }
@@ -299,7 +300,8 @@ fn modified_truncated_or_swapped_index_files_are_rebuilt() {
     }
 }
 
-/// Both files are authentic, with the same key and the same seqnos: only the Merkle root distinguishes them.
+/// The ledger's and the fork's index files are both authentic, with the same key and seqnos. Only the Merkle root
+/// distinguishes them.
 #[test]
 fn index_files_of_a_fork_are_rebuilt() {
     let mut ledger = TestLedger::new(2);
@@ -322,17 +324,18 @@ fn index_files_of_a_fork_are_rebuilt() {
         ledger.put(file, &fork.read(file));
         ledger.assert_indexed_after_start();
         assert!(ledger.read(file) != fork.read(file), "it was replaced");
-        // From now on the index files suffice.
+        // Once rebuilt, the index files are sufficient without the chunk files.
         let without = ledger.fork();
         without.chunk_files().iter().for_each(|chunk| without.put(chunk, b""));
         without.assert_indexed_after_start();
     }
-    // All index files of the fork at once, as after a rollback of the state directory.
+    // Swap in all of the fork's index files together, as a rollback of the state directory would.
     differing.iter().for_each(|file| ledger.put(file, &fork.read(file)));
     ledger.assert_indexed_after_start();
 }
 
-/// Entries that are no longer in memory are known by their digest, because the host can change the files meanwhile.
+/// Entries that have been moved out of memory are verified by their digest, because the host can modify the files at
+/// any time.
 #[test]
 fn moved_entries_are_read_back_and_checked() {
     let mut ledger = TestLedger::new(1);
@@ -364,7 +367,7 @@ fn moved_entries_are_read_back_and_checked() {
     }
     ledger.disk.remove(file).unwrap();
     ledger.assert_answers(&shared);
-    // Both files of another ledger are consistent, and yet not what was committed.
+    // The fork's index file and chunk file are consistent with each other, but do not match what was committed.
     let chunk = &ledger.chunk_files()[3];
     ledger.put(file, &fork.read(file));
     ledger.put(chunk, &fork.read(&fork.chunk_files()[3]));
@@ -379,7 +382,7 @@ fn moved_entries_are_read_back_and_checked() {
     assert!(history.locate(1).is_ok());
 }
 
-/// Older index files, for chunks that are longer now or did not exist.
+/// Covers stale index files whose chunks have since grown or do not exist.
 #[test]
 fn outdated_index_files_are_ignored() {
     let mut ledger = TestLedger::new(2);
@@ -436,7 +439,8 @@ fn a_modified_chunk_is_reported_by_file_and_seqno() {
         changed[position] ^= 1;
         ledger.put(file, &changed);
         let why = ledger.indexing_error();
-        // The signature at the end of a chunk is covered by the first signature of the next one.
+        // A chunk's final signature is covered by the next chunk's first signature, so the error may refer to either
+        // chunk.
         assert!(named(&why, &chunks[1]) || named(&why, &chunks[2]), "{position}: {why}");
         here += usize::from(named(&why, &chunks[1]));
         next += usize::from(named(&why, &chunks[2]));
@@ -452,7 +456,8 @@ fn a_chunk_of_a_fork_is_rejected() {
     fork.grow(2, b"c");
     let files = ledger.chunk_files();
     let theirs = fork.chunk_files();
-    // In the middle the next chunk does not continue it; at the end the root of the snapshot differs.
+    // A swapped middle chunk is detected because the next chunk does not continue it. A swapped last chunk is detected
+    // by the snapshot's Merkle root.
     for (swapped, named) in [(2, 3), (3, 3)] {
         let bytes = ledger.read(&files[swapped]);
         ledger.put(&files[swapped], &fork.read(&theirs[swapped]));
@@ -460,7 +465,7 @@ fn a_chunk_of_a_fork_is_rejected() {
         assert!(why.contains(&ledger.chunks()[named].to_string()), "{why}");
         ledger.put(&files[swapped], &bytes);
     }
-    // The whole ledger of the fork with its index files is consistent in itself.
+    // Swap in the fork's entire ledger and index files, which are internally consistent.
     fork.write_index();
     ledger.write_index();
     let with_index = files

@@ -14,36 +14,36 @@ use ledger::{
 
 use crate::{ReplicationError, Result, store::EntryReader};
 
-/// Size of the entries that are prepared at a time, in bytes.
+/// Size in bytes of each batch of entries that is prepared in parallel.
 const BATCH_BYTES: usize = 4 << 20;
 
-/// Maximum number of entries that are prepared at a time.
+/// Maximum number of entries in each batch that is prepared in parallel.
 const BATCH_ENTRIES: usize = 4096;
 
-/// Batches that wait until the previous ones are processed.
+/// Number of prepared batches that may be queued while previous batches are processed.
 const QUEUED_BATCHES: usize = 1;
 
 /// Minimum number of entries per thread.
 const MIN_SHARE: usize = 16;
 
-/// An entry of a chunk file, after preparation.
+/// A chunk file entry together with the result of preparing it.
 pub(crate) struct PreparedEntry<T> {
     pub(crate) chunk: ChunkName,
     pub(crate) seqno: u64,
-    /// Offset in the file.
+    /// The entry's byte offset in the chunk file.
     pub(crate) offset: u64,
-    /// Size in bytes.
+    /// The entry's size in bytes.
     pub(crate) len: u64,
     pub(crate) content: T,
 }
 
 type PreparedBatch<T> = Vec<PreparedEntry<Result<T, LedgerError>>>;
 
-/// Applies `prepare` to all entries of the chunks, on all processors and in any order, and passes the results to `each`
-/// in ledger order. Both run at the same time. Memory holds one chunk file and a few batches.
+/// Applies `prepare` to every entry in `chunks`, in parallel on all CPUs, and passes the results to `each` in ledger
+/// order. `prepare` and `each` run concurrently. At most one chunk file and a few batches are held in memory.
 ///
 /// # Errors
-/// The first error in ledger order.
+/// Returns the first error in ledger order.
 pub(crate) fn scan<T: Send>(
     reader: &EntryReader,
     chunks: &[ChunkName],
@@ -83,7 +83,8 @@ pub(crate) fn scan<T: Send>(
     })
 }
 
-/// Prepares the entries of a chunk. Breaks after an error, and if the receiver has stopped.
+/// Prepares a chunk's entries and sends them in batches. Returns `Break` after an error or if the receiver has been
+/// dropped.
 fn prepare_chunk<T: Send>(
     reader: &EntryReader,
     chunk: ChunkName,

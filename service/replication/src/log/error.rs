@@ -2,17 +2,17 @@ use std::path::PathBuf;
 
 use disk::DiskError;
 
-/// Result of an operation on the raft log.
+/// Result of a Raft log operation.
 pub(crate) type Result<T = (), E = LogError> = std::result::Result<T, E>;
 
-/// Error while opening or writing the raft log.
+/// An error while opening or writing the Raft log.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LogError {
-    /// The file system failed.
+    /// A file system operation failed.
     #[error("Raft log: {0}")]
     Disk(#[from] DiskError),
-    /// Data that had been durable is damaged.
+    /// Data that was already durable has been damaged.
     #[error(
         "{} is damaged at byte {offset}, after {}: {fault}. Nothing was changed. Check the disk, then restore the \
          ledger and state directories from the same backup",
@@ -23,12 +23,12 @@ pub enum LogError {
         file: PathBuf,
         /// Offset of the damage in the file, in bytes.
         offset: u64,
-        /// Index of the last log entry before it.
+        /// Index of the last log entry before the damage.
         index: Option<u64>,
         /// The failed check.
         fault: &'static str,
     },
-    /// The first frame is complete, but authenticated with another key.
+    /// The first frame is complete, but was authenticated with a different key.
     #[error(
         "{} (byte {offset}) was authenticated with a different key. Either the file belongs to another node, or this \
          node's keys were replaced. Nothing was changed. Restore the ledger and state directories from the same \
@@ -38,7 +38,7 @@ pub enum LogError {
     WrongKey {
         /// The segment file.
         file: PathBuf,
-        /// Offset of its first frame.
+        /// Byte offset of the segment's first frame.
         offset: u64,
     },
     /// The segment has an unsupported format version.
@@ -50,9 +50,9 @@ pub enum LogError {
     UnknownVersion {
         /// The segment file.
         file: PathBuf,
-        /// The version found.
+        /// The segment's format version.
         version: u32,
-        /// The version that this build supports.
+        /// The format version that this build supports.
         known: u32,
     },
     /// A segment file is missing.
@@ -64,10 +64,10 @@ pub enum LogError {
     MissingSegment {
         /// The missing segment file.
         file: PathBuf,
-        /// Index of the last log entry before it.
+        /// Index of the last log entry before the missing segment.
         index: Option<u64>,
     },
-    /// The first segments are missing although their entries are not purged.
+    /// The oldest segments are missing although their entries have not been purged.
     #[error(
         "log entries {first} to {last} are missing because the segment files before {} were removed. Nothing was \
          changed. Restore those files. If they are lost, restore the ledger and state directories from the same \
@@ -82,12 +82,12 @@ pub enum LogError {
         /// Index of the last missing entry.
         last: u64,
     },
-    /// The index of an entry does not follow the previous one.
+    /// An appended entry's index does not directly follow the previous entry's index.
     #[error("internal error: got log entry {found}, but expected entry {expected}. Nothing was written")]
     IndexGap {
         /// The expected index.
         expected: u64,
-        /// The given index.
+        /// The index of the appended entry.
         found: u64,
     },
     /// A truncation would remove purged entries, which are committed.
@@ -101,9 +101,9 @@ pub enum LogError {
     /// A frame exceeds the maximum size.
     #[error("a log frame of {bytes} bytes exceeds the limit of {limit} bytes")]
     FrameTooLong {
-        /// Size of its records.
+        /// Total size of the frame's records.
         bytes: usize,
-        /// The limit.
+        /// Maximum frame size in bytes.
         limit: usize,
     },
     /// A membership cannot be encoded as JSON.
@@ -114,13 +114,13 @@ pub enum LogError {
         /// The encoding error.
         reason: String,
     },
-    /// An earlier write or sync failed.
+    /// The log is unusable because a previous write or sync failed.
     #[error(
         "cannot write to the Raft log after a previous failure, so the process must stop. The first failure was: \
          {first}"
     )]
     Poisoned {
-        /// Text of the first failure.
+        /// The error message from the first failure.
         first: String,
     },
 }

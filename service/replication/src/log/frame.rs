@@ -11,11 +11,11 @@ const OVERHEAD: usize = HEADER + 32 + CRC;
 /// Alignment of frames, in bytes.
 const ALIGN: usize = 8;
 
-/// Authentication keys of the log.
+/// The keys that authenticate Raft log frames.
 pub(super) struct FrameKeys {
     header: Zeroizing<Digest>,
     frame: Zeroizing<Digest>,
-    /// Whether frames under other keys are accepted.
+    /// Whether to skip authentication and accept frames written under any key.
     accepts_any: bool,
 }
 
@@ -28,7 +28,7 @@ impl FrameKeys {
         }
     }
 
-    /// Accepts frames under any key, for a log whose key is lost. Only for reading.
+    /// Returns keys that accept any frame without authenticating it. Only for reading a log whose key is lost.
     pub(super) fn any() -> Self {
         Self {
             accepts_any: true,
@@ -46,7 +46,7 @@ impl FrameKeys {
     }
 }
 
-/// Position in the chain of frames: number and MAC of the last frame.
+/// A position in the frame chain, given by the last frame's number and MAC.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Chain {
     pub(super) number: u64,
@@ -54,17 +54,16 @@ pub(super) struct Chain {
 }
 
 impl Chain {
-    /// Position before the first frame of a log.
+    /// The position before a log's first frame.
     pub(super) const START: Self = Self {
         number: 0,
         mac: [0; 32],
     };
 }
 
-/// A parsed frame.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Frame<'a> {
-    /// The frame that it claims to follow.
+    /// The chain position that this frame claims to follow.
     pub(super) after: Chain,
     pub(super) body: &'a [u8],
     pub(super) mac: Digest,
@@ -88,27 +87,28 @@ pub(super) enum Fault {
     End,
     /// The frame is incomplete, possibly because its write was interrupted.
     Incomplete(&'static str),
-    /// The frame is complete, but not authenticated with these keys.
+    /// The frame is complete but fails authentication with these keys.
     Unauthentic,
 }
 
-/// Returns the size of a frame with a body of `body` bytes.
+/// Returns the total size of a frame whose body is `body` bytes long.
 pub(super) fn frame_len(body: usize) -> usize {
     (OVERHEAD + body).next_multiple_of(ALIGN)
 }
 
-/// Starts a frame in a buffer: makes room for the header, after which the caller appends the body.
+/// Resets the buffer for a new frame and reserves space for the header. The caller then appends the body.
 pub(super) fn start(frame: &mut Vec<u8>) {
     frame.clear();
     frame.resize(HEADER, 0);
 }
 
-/// Returns the size of the body in a frame that is not sealed yet.
+/// Returns the body size of a frame that has not been sealed yet.
 pub(super) fn body_len(frame: &[u8]) -> usize {
     frame.len().saturating_sub(HEADER)
 }
 
-/// Completes the frame that follows `after`, and returns its position in the chain. The body must be shorter than 4 GiB.
+/// Fills in the header, MAC and checksum of the frame that follows `after`, and returns the new chain position. The
+/// body must be shorter than 4 GiB.
 pub(super) fn seal(keys: &FrameKeys, after: Chain, frame: &mut Vec<u8>) -> Chain {
     let padded = frame_len(body_len(frame)) - OVERHEAD;
     frame.resize(HEADER + padded, 0);
@@ -144,7 +144,8 @@ pub(super) fn read<'a>(keys: &FrameKeys, bytes: &'a [u8]) -> Result<Frame<'a>, F
     }
 }
 
-/// Returns whether there are only zeros, or nothing. Quick, since the preallocated end of a segment has megabytes.
+/// Returns whether `bytes` is empty or all zeros. This must be fast, because a segment's preallocated tail can be
+/// several megabytes.
 pub(crate) fn is_blank(bytes: &[u8]) -> bool {
     const ZEROS: [u8; 4096] = [0; 4096];
     bytes.chunks(ZEROS.len()).all(|chunk| ZEROS.starts_with(chunk))
@@ -178,12 +179,12 @@ fn tagged(keys: &FrameKeys, bytes: &[u8]) -> bool {
     }
 }
 
-/// Compares in constant time.
+/// Compares two byte slices in constant time.
 fn equal(a: &[u8], b: &[u8]) -> bool {
     a.len() == b.len() && a.iter().zip(b).fold(0, |differs, (a, b)| differs | (a ^ b)) == 0
 }
 
-/// Parses a frame and performs the checks that need no key.
+/// Parses a frame and performs the checks that do not require a key.
 fn whole(bytes: &[u8]) -> Result<Frame<'_>, &'static str> {
     let mut reader = Reader(bytes);
     if reader.array() != Some(MAGIC) {
@@ -200,7 +201,7 @@ fn whole(bytes: &[u8]) -> Result<Frame<'_>, &'static str> {
     Ok(frame)
 }
 
-/// Parses the fields after the magic number without checks, and the checksum.
+/// Parses the fields after the magic number without validating them. Returns the frame and its stored checksum.
 fn fields(mut reader: Reader<'_>) -> Option<(Frame<'_>, u32)> {
     let len = usize::try_from(reader.u32()?).ok()?;
     let number = reader.u64()?;

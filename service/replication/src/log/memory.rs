@@ -4,16 +4,17 @@ use std::ops::{Bound, RangeBounds};
 use super::record::{Record, Summary};
 use super::{LogEntry, LogError, LogId, Result, Vote};
 
-/// In-memory state of the log, the result of applying all records. Writing and opening apply the same records, so both
-/// lead to the same state.
+/// The Raft log's in-memory state, obtained by applying all records. Writing and reopening apply the same records, so
+/// both produce the same state.
 ///
-/// Invariant: the indexes of `entries` are contiguous and start after the purged ones.
+/// Invariant: the indexes in `entries` are contiguous and start right after the last purged entry.
 #[derive(Debug, Default)]
 pub(super) struct Memory {
     vote: Option<Vote>,
     committed: Option<LogId>,
     purged: Option<LogId>,
-    /// While opening: last index in segments that were removed. Later purge records must cover it.
+    /// While the log is being opened, the last entry index in segments that have been deleted. Later purge records must
+    /// cover this index.
     absent: Option<u64>,
     entries: VecDeque<LogEntry>,
 }
@@ -39,7 +40,7 @@ impl Memory {
         }
     }
 
-    /// Returns first and last index of entries that are missing although they are not purged.
+    /// Returns the first and last index of any entries that are missing without having been purged.
     pub(super) fn missing(&self) -> Option<(u64, u64)> {
         self.absent
             .map(|last| (self.purged.map_or(0, |purged| purged.index + 1), last))
@@ -74,12 +75,12 @@ impl Memory {
         present.or(self.absent).or(self.purged.map(|purged| purged.index))
     }
 
-    /// Returns the entries in a range of indexes. Batches are shared, not copied.
+    /// Returns the entries in an index range. Batch payloads are shared, not copied.
     pub(super) fn range(&self, range: &impl RangeBounds<u64>) -> Vec<LogEntry> {
         self.slice(range).cloned().collect()
     }
 
-    /// As [`Memory::range`], up to a total size in bytes, but with at least one entry if there is any.
+    /// Like [`Memory::range`], but stops at `limit` total bytes. The first entry is always included.
     pub(super) fn range_limited(&self, range: &impl RangeBounds<u64>, limit: usize) -> Vec<LogEntry> {
         let mut bytes = 0;
         let within = |entry: &&LogEntry| {
@@ -107,7 +108,8 @@ impl Memory {
         self.entries.range(position(from).min(to)..to)
     }
 
-    /// Checks that entries can be appended. An empty log that was never purged accepts any first index.
+    /// Checks that `entries` continue the log without a gap. An empty log that has never been purged accepts any first
+    /// index.
     pub(super) fn check_entries<'a>(&self, entries: impl IntoIterator<Item = &'a LogEntry>) -> Result {
         let mut last = self.last_index();
         for entry in entries {
@@ -120,7 +122,7 @@ impl Memory {
         Ok(())
     }
 
-    /// Returns whether truncating from an index on has any effect.
+    /// Returns whether truncating from index `since` onwards would remove any entries.
     pub(super) fn truncates(&self, since: u64) -> Result<bool> {
         match self.purged {
             Some(purged) if purged.index >= since => Err(LogError::TruncatesPurged {
@@ -131,7 +133,7 @@ impl Memory {
         }
     }
 
-    /// Checks that a record from a file is valid after the previous ones.
+    /// Checks that a record read from a segment file is consistent with the preceding records.
     pub(super) fn check(&self, record: &Record) -> Result<(), &'static str> {
         let fits = match record {
             Record::Entry(entry) => self.check_entries([entry]).is_ok(),

@@ -1,50 +1,50 @@
-//! The raft log: segment files in a directory of their own.
+//! The Raft log, stored as segment files in a dedicated directory.
 //!
 //! # Crash safety
 //!
-//! Each call of openraft writes one *frame*, with one write and one `fdatasync`. The next frame is written only after
-//! that sync has succeeded. So a crash can tear only the last frame of the last segment. When the log is opened, a torn
-//! last frame is removed and reported. Any other damage affects data that had been durable, and opening fails.
+//! Each openraft call writes one *frame*, using one write and one `fdatasync`. The next frame is written only after
+//! that sync has succeeded, so a crash can tear only the last frame of the last segment. When the log is opened, a torn
+//! last frame is removed and reported. Any other damage affects data that was already durable, and makes opening fail.
 //!
 //! # Integrity
 //!
-//! Each frame has a MAC over its content and the MAC of the previous frame, under a key unknown to the host. So the
-//! host cannot modify, drop, reorder or insert frames, or mix logs. It can roll back the whole directory, or remove
-//! frames from the end, which looks like a crash. Such a rollback cannot be detected here; clients detect it because
-//! they pin the last transaction they have seen.
+//! Each frame carries a MAC over its contents and the previous frame's MAC, under a key that the host does not know.
+//! The host therefore cannot modify, drop, reorder or insert frames, or mix frames from different logs. It can roll
+//! back the whole directory, or remove frames from the end, which looks like a crash. This module cannot detect such a
+//! rollback. Clients detect it because they pin the last transaction that they have seen.
 //!
 //! # Format, version 1
 //!
-//! All numbers are little-endian. A segment `segment-<number, 16 digits>.log` starts with 12 bytes `cgs raft log` and a
-//! `u32` version. Frames follow, then zeros up to the preallocated size.
+//! All numbers are little-endian. A segment file `segment-<number, 16 digits>.log` starts with the 12 bytes
+//! `cgs raft log` and a `u32` version. The frames follow, and then zeros up to the preallocated size.
 //!
-//! | bytes | frame |
+//! | Bytes | Frame field |
 //! |---|---|
 //! | 4 | `cgsF` |
-//! | 4 | length of the body |
+//! | 4 | body length |
 //! | 8 | frame number, consecutive across segments |
-//! | 8 | tag: first bytes of the HMAC-SHA256 of the previous 16 bytes, under the header key |
-//! | 32 | MAC of the previous frame |
-//! | n | body: records, padded with zeros to a total size divisible by 8 |
-//! | 32 | MAC: HMAC-SHA256 of all previous fields, under the frame key |
-//! | 4 | CRC-32 of all previous fields |
+//! | 8 | tag: truncated HMAC-SHA256 of the preceding 16 bytes, under the header key |
+//! | 32 | the previous frame's MAC |
+//! | n | body: records, zero-padded so that the frame size is a multiple of 8 |
+//! | 32 | MAC: HMAC-SHA256 of all preceding fields, under the frame key |
+//! | 4 | CRC-32 of all preceding fields |
 //!
-//! A frame with a valid checksum was written completely, so an invalid MAC cannot result from a crash. The tag lets a
-//! search for frames after a damaged one skip false matches cheaply, whatever the content of a batch.
+//! A frame with a valid checksum was written completely, so a crash cannot explain an invalid MAC. When searching for
+//! frames after a damaged frame, the tag rules out false matches cheaply, whatever a batch contains.
 //!
-//! | kind | record |
+//! | Kind | Record |
 //! |---|---|
-//! | 1 | segment header: number `u64`, then vote, purged log ID and last index at that time, each after a presence flag |
+//! | 1 | segment header: number `u64`, then the vote, purged log ID and last index at that time, each preceded by a presence flag |
 //! | 2 | blank entry: term `u64`, index `u64` |
 //! | 3 | batch: term, index, length `u32`, bytes |
 //! | 4 | membership: term, index, length `u32`, JSON |
 //! | 5 | vote: term `u64`, presence flag and node `u64`, committed `u8` |
-//! | 6 | truncation: removes entries from this index `u64` on |
-//! | 7 | purge: term and index of the last entry that is not needed any more |
+//! | 6 | truncation: index `u64` of the first entry to remove |
+//! | 7 | purge: term and index of the last entry that is no longer needed |
 //!
-//! Each segment header summarises the log before it, so the oldest segments can be removed once their entries are
-//! purged. The purge record is synced first; then files are removed one by one, oldest first, each followed by a sync
-//! of the directory.
+//! Each segment header summarises the preceding log, so the oldest segments can be deleted once their entries are
+//! purged. The purge record is synced first. The files are then deleted one at a time, oldest first, with a directory
+//! sync after each.
 
 mod error;
 mod frame;
@@ -78,27 +78,27 @@ use crate::{
     types::TypeConfig,
 };
 
-/// An entry of the raft log.
+/// A Raft log entry.
 pub type LogEntry = openraft::Entry<TypeConfig>;
-/// Term and index of an entry.
+/// A log entry's term and index.
 pub type LogId = openraft::LogId<u64>;
-/// Vote of a node in a term.
+/// A node's Raft vote in one term.
 pub type Vote = openraft::Vote<u64>;
 
-/// Default size of a segment file: 16 MiB.
+/// Default segment file size (16 MiB).
 pub const DEFAULT_SEGMENT_BYTES: u64 = 16 * 1024 * 1024;
 
-/// Maximum size of the records in a frame, and so of a batch: 64 MiB.
+/// Maximum total size of the records in one frame (64 MiB), which also limits the size of a batch.
 pub const MAX_FRAME_BYTES: usize = 64 * 1024 * 1024;
 
-/// Entries appended together share frames of up to this size; a larger entry has its own frame.
+/// Entries that are appended together share frames of up to this size. A larger entry is written in its own frame.
 const FRAME_BYTES: usize = 8 * 1024 * 1024;
 
-/// Options for opening a log.
+/// Options for opening a Raft log.
 pub struct LogOptions {
-    /// Preallocated size of a segment file, in bytes. A larger frame gets a larger file.
+    /// Preallocated size of each segment file, in bytes. A segment is made larger if a single frame requires it.
     pub segment_bytes: u64,
-    /// Secret that authenticates this log; it must not be used for another one.
+    /// Secret key that authenticates this log. It must not be reused for another log.
     pub mac_key: Zeroizing<[u8; 32]>,
 }
 
@@ -121,41 +121,40 @@ impl std::fmt::Debug for LogOptions {
     }
 }
 
-/// State of a log after it was opened.
+/// Summary of the Raft log's state after opening.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecoveryReport {
-    /// The torn frame that a crash had left at the end.
+    /// The torn frame that a crash left at the end of the log, if any.
     pub torn_frame: Option<TornFrame>,
     /// Number of segment files.
     pub segments: usize,
-    /// Number of entries that are not purged.
+    /// Number of unpurged entries.
     pub entries: usize,
     /// The last purged entry.
     pub purged: Option<LogId>,
     /// The last entry, purged or not.
     pub last: Option<LogId>,
-    /// The last vote.
+    /// The most recent vote.
     pub vote: Option<Vote>,
 }
 
-/// A torn frame that was removed.
+/// A partially written frame that was removed from the end of the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TornFrame {
     /// The segment file.
     pub file: PathBuf,
     /// Offset at which the frame started, in bytes.
     pub offset: u64,
-    /// Bytes from there to the last non-zero byte; they are zero now.
+    /// Number of bytes from `offset` through the last non-zero byte. Removing the frame zeroes these bytes.
     pub bytes: u64,
 }
 
-/// The raft log of one node. It keeps all entries that are not purged in memory, and reads the files only when it is
-/// opened.
+/// A node's Raft log. All unpurged entries are held in memory, and the files are read only when the log is opened.
 ///
-/// Writes block the calling thread, so the log needs a runtime of its own.
+/// Writes block the calling thread, so the log needs a dedicated runtime.
 ///
-/// After a failed write or sync the log is poisoned: all later writes fail with [`LogError::Poisoned`], and the process
-/// must stop.
+/// A failed write or sync poisons the log. All later writes fail with [`LogError::Poisoned`], and the process must
+/// stop.
 pub struct SegmentLog {
     memory: Shared,
     writer: Writer,
@@ -164,12 +163,12 @@ pub struct SegmentLog {
 type Shared = Arc<RwLock<Memory>>;
 
 impl SegmentLog {
-    /// Opens the log in `dir`, or creates it if there is no segment. All returned entries are durable. The caller must
-    /// hold a lock, because only one process may use the log.
+    /// Opens the log in `dir`, or creates a log if there are no segments. All entries in the returned log are durable.
+    /// Only one process may use the log, so the caller must hold a lock.
     ///
     /// # Errors
-    /// [`LogError::Disk`]. Any other variant means damage that no crash explains. The files are then unchanged, and the
-    /// text names the remedy.
+    /// Returns [`LogError::Disk`] on I/O failure. Any other variant indicates damage that a crash cannot explain. In
+    /// that case the files are left unchanged, and the error message gives the remedy.
     pub fn open(disk: Arc<dyn Disk>, dir: PathBuf, options: LogOptions) -> Result<(Self, RecoveryReport)> {
         match Self::read(disk.clone(), dir.clone(), &options)? {
             Some(found) => found.resume(),
@@ -177,26 +176,26 @@ impl SegmentLog {
         }
     }
 
-    /// Reads the log in `dir` without changing it; `None` if there is no segment.
+    /// Reads the log in `dir` without modifying it. Returns `None` if there are no segments.
     ///
     /// # Errors
-    /// As [`SegmentLog::open`].
+    /// Fails in the same cases as [`SegmentLog::open`].
     pub fn read(disk: Arc<dyn Disk>, dir: PathBuf, options: &LogOptions) -> Result<Option<ScannedLog>> {
         open::read(disk, dir, options)
     }
 
-    /// Reads the entries in `dir` without the key of the log.
+    /// Reads the entries in `dir` without authenticating them, for use when the log's key is lost.
     ///
     /// # Errors
-    /// [`LogError::Disk`].
+    /// Returns [`LogError::Disk`] on I/O failure.
     pub(crate) fn read_unauthenticated(disk: &dyn Disk, dir: &Path) -> Result<UnauthenticatedLog> {
         open::read_unauthenticated(disk, dir)
     }
 
-    /// Removes the log in `dir`. This is durable when it returns.
+    /// Durably deletes the log in `dir`.
     ///
     /// # Errors
-    /// [`LogError::Disk`].
+    /// Returns [`LogError::Disk`] on I/O failure.
     pub(crate) fn remove(disk: &dyn Disk, dir: &Path) -> Result {
         if !disk.exists(dir)? {
             return Ok(());
@@ -207,18 +206,18 @@ impl SegmentLog {
         Ok(disk.sync_dir(dir, "removal of an earlier raft log")?)
     }
 
-    /// Marks the entries up to `purged` as purged, in a new log. `vote` is the last one before the next election.
+    /// Initialises a new log so that it continues after `purged`. `vote` is the last vote before the next election.
     ///
     /// # Errors
-    /// [`LogError::Disk`].
+    /// Returns [`LogError::Disk`] on I/O failure.
     pub(crate) fn continue_after(&mut self, vote: Vote, purged: LogId) -> Result {
         self.write(vec![Record::Vote(vote), Record::Purge { upto: purged }])
     }
 
-    /// Creates a log in `dir`, which must have no segments. It is durable when this returns.
+    /// Durably creates a log in `dir`, which must not contain any segments.
     ///
     /// # Errors
-    /// [`LogError::Disk`].
+    /// Returns [`LogError::Disk`] on I/O failure.
     pub fn create(disk: Arc<dyn Disk>, dir: PathBuf, options: &LogOptions) -> Result<(Self, RecoveryReport)> {
         let (memory, writer) = open::create(disk, dir, options)?;
         Ok(Self::new(memory, writer, None))
@@ -242,7 +241,7 @@ impl SegmentLog {
         )
     }
 
-    /// Iterates over the current entries that are not purged. Batches are shared, not copied.
+    /// Iterates over the current unpurged entries. Batch payloads are shared, not copied.
     pub fn entries(&self) -> impl Iterator<Item = LogEntry> + use<> {
         self.memory().range(&(..)).into_iter()
     }
@@ -259,14 +258,13 @@ impl SegmentLog {
         self.memory().purged()
     }
 
-    /// Returns the last vote.
     #[must_use]
     pub fn vote(&self) -> Option<Vote> {
         self.memory().vote()
     }
 
     fn append_entries(&mut self, mut entries: Vec<LogEntry>) -> Result {
-        // Purged entries are committed, so repeated ones can be ignored.
+        // Purged entries are already committed, so resent copies can be ignored.
         entries.retain(|entry| self.purged().is_none_or(|purged| entry.log_id.index > purged.index));
         self.memory().check_entries(&entries)?;
         let mut frame = Vec::new();

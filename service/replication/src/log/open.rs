@@ -15,7 +15,7 @@ use super::{
 };
 use crate::failpoints::{self, Failpoint};
 
-/// Reads and verifies all segments without changing them; `None` if there are none.
+/// Reads and verifies all segments without modifying them. Returns `None` if there are no segments.
 pub(super) fn read(disk: Arc<dyn Disk>, dir: PathBuf, options: &LogOptions) -> Result<Option<ScannedLog>> {
     let names = if disk.exists(&dir)? {
         disk.list(&dir)?
@@ -37,15 +37,15 @@ pub(super) fn read(disk: Arc<dyn Disk>, dir: PathBuf, options: &LogOptions) -> R
     }))
 }
 
-/// Entries of a log whose authentication key is lost.
+/// Entries read from a Raft log whose authentication key is lost.
 pub(crate) struct UnauthenticatedLog {
-    /// The entries up to the first damage. Anybody may have written them.
+    /// The entries up to the first damage. They are unauthenticated, so anyone could have written them.
     pub(crate) entries: Vec<LogEntry>,
-    /// The damage, if there is any other than a torn last frame.
+    /// The damage that stopped reading, if any. A torn last frame does not count as damage.
     pub(crate) damage: Option<LogError>,
 }
 
-/// Reads the entries of a log without its key. Checksums detect damage, but no modification.
+/// Reads a log's entries without its key. Checksums detect accidental damage but not tampering.
 pub(super) fn read_unauthenticated(disk: &dyn Disk, dir: &Path) -> Result<UnauthenticatedLog> {
     let names = if disk.exists(dir)? { disk.list(dir)? } else { Vec::new() };
     let numbers: Vec<u64> = names.iter().filter_map(|name| segment::number(name)).collect();
@@ -70,8 +70,8 @@ pub(super) fn create(disk: Arc<dyn Disk>, dir: PathBuf, options: &LogOptions) ->
     Ok((memory, writer))
 }
 
-/// Creates the directory if needed. Its name is synced in either case, because the start that created it may have been
-/// killed before.
+/// Creates the log directory if needed. The parent directory is always synced, because a previous process may have been
+/// killed between creating and syncing the directory.
 fn make_directory(disk: &dyn Disk, dir: &Path) -> Result {
     if !disk.exists(dir)? {
         disk.create_dir(dir)?;
@@ -83,7 +83,7 @@ fn sync_name(disk: &dyn Disk, dir: &Path) -> Result {
     Ok(disk.sync_dir(disk::parent(dir), "directory of the raft log")?)
 }
 
-/// A log that was read and verified. Its files are unchanged before [`ScannedLog::resume`].
+/// A Raft log that has been read and verified. Its files are not modified until [`ScannedLog::resume`] is called.
 pub struct ScannedLog {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
@@ -93,7 +93,7 @@ pub struct ScannedLog {
 }
 
 impl ScannedLog {
-    /// Iterates over the entries that are not purged.
+    /// Iterates over the unpurged entries.
     pub fn entries(&self) -> impl Iterator<Item = LogEntry> + use<> {
         self.replayed.memory.range(&(..)).into_iter()
     }
@@ -116,10 +116,10 @@ impl ScannedLog {
         self.replayed.torn_frame.as_ref()
     }
 
-    /// Removes a torn frame, makes all entries durable, and opens the log for writing.
+    /// Removes any torn frame, makes all entries durable, and opens the log for writing.
     ///
     /// # Errors
-    /// [`LogError::Disk`].
+    /// Returns [`LogError::Disk`] on I/O failure.
     pub fn resume(self) -> Result<(SegmentLog, RecoveryReport)> {
         let Self {
             disk,
@@ -143,10 +143,10 @@ struct Replay<'a> {
     chain: Chain,
     memory: Memory,
     segments: Vec<Closed>,
-    /// End of the last segment, and the torn frame after it.
+    /// Offset at which the last segment's valid frames end. A torn frame, if any, starts here.
     end: u64,
     torn_frame: Option<TornFrame>,
-    /// Last frame of the last segment with its offset, except the segment header.
+    /// Offset and contents of the last segment's final frame, unless that frame is the segment header.
     last_frame: Option<(u64, Vec<u8>)>,
 }
 
@@ -292,7 +292,7 @@ impl<'a> Replay<'a> {
         self.link(here, &frame)
     }
 
-    /// Reads one frame; returns `false` at the end of the segment.
+    /// Reads one frame. Returns `false` at the end of the segment.
     fn next_frame(&mut self, here: &mut ReadPosition<'_>, is_last: bool) -> Result<bool> {
         let frame = match frame::read(self.keys, here.rest()) {
             Ok(frame) => frame,
@@ -339,7 +339,8 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
-    /// Accepts an incomplete frame at the end of the log, which a crash can leave. It is damage if other frames follow.
+    /// Handles an incomplete frame. At the end of the log it is accepted as torn by a crash, but if other frames follow
+    /// it is reported as damage.
     fn incomplete(&mut self, here: &ReadPosition<'_>, is_last: bool, fault: &'static str) -> Result {
         if !is_last || frame::find(self.keys, here.rest(), self.chain).is_some() {
             return Err(self.damaged(here, fault));
@@ -385,10 +386,12 @@ struct Replayed {
 }
 
 impl Replayed {
-    /// Opens the last segment for writing. If the previous process was killed before a sync, the entries may exist only
-    /// in the page cache, so they are synced before anything depends on them. If that process had a failed sync, the
-    /// kernel may have marked the pages as clean, and another sync would not write them. Only the last frame can be
-    /// affected, so it is rewritten first.
+    /// Opens the last segment for writing.
+    ///
+    /// If the previous process was killed before a sync, its entries may exist only in the page cache, so they are
+    /// synced before anything depends on them. If a sync failed in that process, the kernel may have marked the pages
+    /// clean, and another sync would not write them. This can only affect the last frame, so that frame is rewritten
+    /// first.
     fn resume(
         mut self,
         disk: Arc<dyn Disk>,

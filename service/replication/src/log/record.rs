@@ -1,4 +1,4 @@
-//! The records of the raft log, and their binary form.
+//! Raft log records and their binary encoding.
 
 use bytes::Bytes;
 use openraft::{BasicNode, CommittedLeaderId, EntryPayload, LeaderId, Membership};
@@ -20,7 +20,7 @@ const TRUNCATE: u8 = 6;
 
 const PURGE: u8 = 7;
 
-/// Summary of the log at the start of a segment, which replaces the segments before it.
+/// Summary of the log at the start of a segment, which allows all older segments to be deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Summary {
     pub(super) vote: Option<Vote>,
@@ -39,7 +39,7 @@ pub(super) enum Record {
     Purge { upto: LogId },
 }
 
-/// Estimates the size of an entry in a frame. Memberships are small and not counted.
+/// Estimates an entry's encoded size. Membership payloads are small and are not counted.
 pub(super) fn size_hint(entry: &LogEntry) -> usize {
     match &entry.payload {
         EntryPayload::Normal(batch) => 21 + batch.0.len(),
@@ -74,14 +74,14 @@ pub(super) fn encode(record: &Record, out: &mut Vec<u8>) -> Result {
     Ok(())
 }
 
-/// Encodes entries for another node.
+/// Encodes log entries for sending to another node.
 pub(crate) fn encode_entries(entries: &[LogEntry]) -> Result<Vec<u8>> {
     let mut out = Vec::with_capacity(entries.iter().map(size_hint).sum());
     entries.iter().try_for_each(|entry| encode_entry(entry, &mut out))?;
     Ok(out)
 }
 
-/// Decodes entries of another node; `None` if they are malformed. Batches are copied.
+/// Decodes log entries received from another node. Returns `None` if they are malformed. Batch payloads are copied.
 pub(crate) fn decode_entries(bytes: &[u8]) -> Option<Vec<LogEntry>> {
     let mut reader = Reader(bytes);
     let mut entries = Vec::new();
@@ -139,7 +139,7 @@ fn encode_option<T>(value: Option<&T>, out: &mut Vec<u8>, encode: impl FnOnce(&T
     }
 }
 
-/// Decodes the records of a frame body; `None` if it is malformed. Batches are copied.
+/// Decodes the records in a frame body. Returns `None` if the body is malformed. Batch payloads are copied.
 pub(super) fn decode(body: &[u8]) -> Option<Vec<Record>> {
     let mut reader = Reader(body);
     let mut records = Vec::new();
@@ -199,7 +199,7 @@ fn decode_id(reader: &mut Reader<'_>) -> Option<LogId> {
     })
 }
 
-/// Reads little-endian values from the start of a byte slice; `None` if it is too short.
+/// Reads little-endian values from the front of a byte slice. Each method returns `None` if too few bytes remain.
 #[derive(Clone, Copy)]
 pub(super) struct Reader<'a>(pub(super) &'a [u8]);
 

@@ -1,4 +1,4 @@
-//! The files of the raft log: their names and headers, and the writer of their frames.
+//! Raft log segment files: naming, headers and the frame writer.
 
 use std::{
     collections::VecDeque,
@@ -16,7 +16,7 @@ use super::{
 };
 use crate::failpoints::{self, Failpoint};
 
-/// Supported version of the format.
+/// The supported segment format version.
 pub(super) const VERSION: u32 = 1;
 
 /// Size of the file header before the first frame, in bytes.
@@ -24,17 +24,17 @@ pub(super) const PREAMBLE: usize = 16;
 
 const MAGIC: [u8; 12] = *b"cgs raft log";
 
-/// Maximum size of the buffer for frames that is kept between writes, in bytes.
+/// Maximum capacity, in bytes, of the frame buffer that is reused between writes.
 const KEPT_BUFFER: usize = 1 << 20;
 
-/// Suffix of a segment file that is not complete yet.
+/// File name suffix for a segment that is still being created.
 const UNFINISHED: &str = ".new";
 
-/// A full segment file.
+/// A segment file that is full and no longer written to.
 #[derive(Debug)]
 pub(super) struct Closed {
     pub(super) path: PathBuf,
-    /// Index of the last entry in it that is not truncated.
+    /// Index of the segment's last entry that has not been truncated.
     pub(super) last: Option<u64>,
 }
 
@@ -47,7 +47,7 @@ pub(super) struct Active {
     pub(super) offset: u64,
     /// Size of the file, in bytes.
     pub(super) size: u64,
-    /// Index of the last entry in it that is not truncated.
+    /// Index of the segment's last entry that has not been truncated.
     pub(super) last: Option<u64>,
 }
 
@@ -80,7 +80,7 @@ impl Active {
                 disk.create_new(&unfinished)?
             }
         };
-        // One that was created ahead may be too short.
+        // A file that was created in advance may be too small.
         file.preallocate(size)?;
         let start = [preamble().as_slice(), first_frame].concat();
         file.write_at(0, &start)?;
@@ -104,7 +104,7 @@ impl Active {
     }
 }
 
-/// Updates the last entry index of each segment after a record.
+/// Updates each segment's last entry index to reflect `record`.
 pub(super) fn account<'a>(
     older: impl Iterator<Item = &'a mut Option<u64>>,
     newest: &'a mut Option<u64>,
@@ -127,12 +127,11 @@ fn truncated(last: Option<u64>, since: u64) -> Option<u64> {
     })
 }
 
-/// Returns the path of a segment.
 pub(super) fn path(dir: &Path, number: u64) -> PathBuf {
     dir.join(name(number))
 }
 
-/// Returns the path of a segment that is not complete yet.
+/// Returns the temporary path of a segment that is still being created.
 fn unfinished(dir: &Path, number: u64) -> PathBuf {
     dir.join(name(number) + UNFINISHED)
 }
@@ -141,7 +140,7 @@ fn name(number: u64) -> String {
     format!("segment-{number:016}.log")
 }
 
-/// Parses the number of a segment from its file name; `None` for other files.
+/// Parses the segment number from a file name. Returns `None` if the file is not a segment.
 pub(super) fn number(file_name: &str) -> Option<u64> {
     let number = file_name.strip_prefix("segment-")?.strip_suffix(".log")?.parse().ok()?;
     (name(number) == file_name).then_some(number)
@@ -151,7 +150,7 @@ fn preamble() -> Vec<u8> {
     [MAGIC.as_slice(), &VERSION.to_le_bytes()].concat()
 }
 
-/// Returns the format version of a segment; `None` if the file does not start like one.
+/// Returns a segment's format version, or `None` if `bytes` does not start with a segment header.
 pub(super) fn version(bytes: &[u8]) -> Option<u32> {
     let mut reader = Reader(bytes);
     (reader.array()? == MAGIC).then(|| reader.u32()).flatten()
@@ -159,7 +158,7 @@ pub(super) fn version(bytes: &[u8]) -> Option<u32> {
 
 // The writer.
 
-/// Writes frames and tracks the entries of each segment.
+/// Writes frames and tracks which entries each segment contains.
 pub(super) struct Writer {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) dir: PathBuf,
@@ -168,11 +167,12 @@ pub(super) struct Writer {
     pub(super) chain: Chain,
     pub(super) closed: VecDeque<Closed>,
     pub(super) active: Active,
-    /// The file for the next segment, which is created once this one is half full. Clients would wait for its zeros.
+    /// The next segment's file, which is created once the active segment is half full. Otherwise clients would have to
+    /// wait while the new file is zero-filled.
     pub(super) next: Option<FileAhead>,
     /// Buffer for the next frame.
     pub(super) buffer: Vec<u8>,
-    /// Text of the first failure, if any.
+    /// Error message from the first failed write or sync, if any.
     pub(super) poisoned: Option<String>,
 }
 
@@ -201,7 +201,7 @@ impl Writer {
         })
     }
 
-    /// Writes and syncs the records as one frame. `summary` is the state of the log before them.
+    /// Writes and syncs `records` as one frame. `summary` describes the log before these records.
     pub(super) fn write(&mut self, records: &[Record], summary: Summary) -> Result {
         self.usable()?;
         let mut frame = mem::take(&mut self.buffer);
@@ -215,7 +215,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Removes the oldest segments whose entries are all purged. The purge record is already durable.
+    /// Deletes the oldest segments whose entries are all purged. The purge record must already be durable.
     pub(super) fn remove_purged(&mut self, upto: Option<u64>) -> Result {
         self.usable()?;
         while self.closed.front().is_some_and(|segment| segment.last <= upto) {
@@ -239,7 +239,7 @@ impl Writer {
         );
     }
 
-    /// Seals and writes a frame that has its body.
+    /// Seals and writes a frame whose body has already been filled in.
     fn write_frame(&mut self, frame: &mut Vec<u8>, summary: Summary) -> Result {
         let len = frame::frame_len(frame::body_len(frame)) as u64;
         if self.active.offset + len > self.active.size {
@@ -302,7 +302,7 @@ fn first_len(first_frame: &[u8]) -> u64 {
     (PREAMBLE + first_frame.len()) as u64
 }
 
-/// Starts a frame with these records as its body.
+/// Starts a frame in the buffer and encodes `records` as its body.
 fn encode(records: &[Record], frame: &mut Vec<u8>) -> Result {
     let size = |record: &Record| match record {
         Record::Entry(entry) => record::size_hint(entry),

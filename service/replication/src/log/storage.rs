@@ -8,12 +8,12 @@ use openraft::{AnyError, OptionalSend, RaftLogReader, StorageError, StorageIOErr
 use super::{LogEntry, LogError, LogId, SegmentLog, Shared, Vote};
 use crate::types::TypeConfig;
 
-/// Maximum size of the entries that a peer gets in one message, unless a single entry is larger.
+/// Maximum total size of the entries sent to a peer in one message, unless a single entry is larger.
 const READ_BYTES: usize = 4 * 1024 * 1024;
 
 type Result<T> = std::result::Result<T, StorageError<u64>>;
 
-/// Reads entries of a [`SegmentLog`] from memory, concurrently with its writer.
+/// Reads a [`SegmentLog`]'s entries from memory, concurrently with the writer.
 #[derive(Clone)]
 pub struct LogReader {
     memory: Shared,
@@ -78,7 +78,7 @@ impl RaftLogStorage<TypeConfig> for SegmentLog {
         Ok(self.vote())
     }
 
-    /// The commit index is kept in memory only: after a restart, a node learns it from the leader.
+    /// The commit index is not persisted. After a restart, a node learns it from the leader.
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<()> {
         self.memory_mut().set_committed(committed);
         Ok(())

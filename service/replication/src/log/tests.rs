@@ -136,7 +136,7 @@ fn segments_created_ahead_are_used_and_leave_no_file() {
     let open = || SegmentLog::open(Arc::new(RealDisk), directory.path().into(), options(4096));
     let (mut log, _) = open().unwrap();
     for index in 0..40 {
-        // One of them needs a larger segment than the one that was created.
+        // One entry needs a larger segment than the file that was created in advance.
         let len = if index == 20 { 10_000 } else { 900 };
         log.append_entries(vec![entry(1, index, vec![9; len])]).unwrap();
     }

@@ -1,4 +1,5 @@
-//! The files of a recovery. Each step leaves files from which the next recovery can start.
+//! File operations for disaster recovery. After each step, the files are in a state from which recovery can be started
+//! again.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,11 +20,11 @@ use crate::{
     store::{RebuiltChunk, RebuiltChunks, ignore, rename},
 };
 
-/// Temporary name of a chunk file, which is not that of a chunk.
+/// Temporary name for a chunk file that is being written. It deliberately does not parse as a chunk name.
 const UNFINISHED: &str = "unfinished_chunk";
 
-/// Makes the ledger end with `last`: all its transactions are then in complete chunk files, and files with later ones
-/// are ignored from now on.
+/// Ends the ledger at seqno `last`. Afterwards, all transactions up to `last` are in complete chunk files, and files
+/// with later transactions are marked as ignored.
 pub(super) fn complete_ledger(disk: &dyn Disk, directory: &Path, last: u64, chunks: RebuiltChunks) -> Result {
     let names = disk.list(directory)?;
     let mut names: Vec<ChunkName> = names.iter().filter_map(|name| name.parse().ok()).collect();
@@ -31,7 +32,7 @@ pub(super) fn complete_ledger(disk: &dyn Disk, directory: &Path, last: u64, chun
     names.sort();
     let (kept, later): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| name.start <= last);
     ignore(disk, directory, &later)?;
-    // Files of an earlier recovery that was completed.
+    // These files are left over from a previous recovery that did finish.
     let in_recovery: Vec<_> = kept.iter().filter(|name| name.recovery).collect();
     for name in &in_recovery {
         rename(
@@ -59,7 +60,8 @@ pub(super) fn complete_ledger(disk: &dyn Disk, directory: &Path, last: u64, chun
     Ok(disk.sync_dir(directory, "removal of open chunks")?)
 }
 
-/// Writes a complete chunk file beside the open one, which is the only copy if the raft log is lost.
+/// Writes a complete chunk file without overwriting the open chunk file, which is the only copy of its transactions if
+/// the Raft log is lost.
 fn write_complete(disk: &dyn Disk, directory: &Path, chunk: &RebuiltChunk, last: u64) -> Result {
     let table = CHUNK_HEADER_LEN + chunk.entries.len() as u64;
     let mut bytes = table.to_le_bytes().to_vec();
@@ -79,7 +81,7 @@ fn write_complete(disk: &dyn Disk, directory: &Path, chunk: &RebuiltChunk, last:
     Ok(disk.sync_dir(directory, "name of a recovered chunk")?)
 }
 
-/// Removes the checkpoint of the lost node, which may refer to files that are ignored from now on.
+/// Deletes the lost node's checkpoint, which may refer to files that are about to be ignored.
 pub(super) fn remove_checkpoint(disk: &dyn Disk, state_directory: &Path) -> Result {
     let checkpoint = state_directory.join("covered");
     if disk.exists(&checkpoint)? {
@@ -89,7 +91,8 @@ pub(super) fn remove_checkpoint(disk: &dyn Disk, state_directory: &Path) -> Resu
     Ok(())
 }
 
-/// Removes the raft log of the lost node, whose transactions are all in complete chunk files, with its index files.
+/// Deletes the lost node's Raft log and index files. All transactions in the log must already be in complete chunk
+/// files.
 pub(super) fn remove_log(disk: &dyn Disk, state_directory: &Path) -> Result {
     SegmentLog::remove(disk, &state_directory.join("log"))?;
     let index = state_directory.join("index");
@@ -103,7 +106,7 @@ pub(super) fn remove_log(disk: &dyn Disk, state_directory: &Path) -> Result {
     Ok(())
 }
 
-/// The raft log of the new service.
+/// The recovered service's new Raft log and checkpoint.
 pub(super) struct NewLog {
     pub(super) log: SegmentLog,
     pub(super) checkpoint: CheckpointFile,
@@ -111,12 +114,12 @@ pub(super) struct NewLog {
     pub(super) membership: StoredMembership<u64, BasicNode>,
 }
 
-/// Creates a raft log that continues after the chunk files, which end with `last` and have this Merkle `root`. This node is
-/// its only member, and the next election starts the view after the next one.
+/// Creates a Raft log that continues after the chunk files, which end at `last` with Merkle root `root`. This node is
+/// the only member, and the next election starts view `last_view + 2`.
 pub(super) fn create_log(options: &Options, (last, root): (TxId, Digest), last_view: u64) -> Result<NewLog> {
     let id = CREATOR;
     let mut log = options.create_log()?;
-    // A view is a term plus 1, so the term `last_view` is that of the next view, in which nothing is ordered.
+    // View = term + 1, so term `last_view` corresponds to view `last_view + 1`, in which no transactions are ordered.
     let log_id = LogId {
         leader_id: CommittedLeaderId::new(last_view, id),
         index: 0,

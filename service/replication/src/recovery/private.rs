@@ -16,7 +16,7 @@ use crate::{
     private_tables::{PrivateTables, join},
 };
 
-/// Decrypts the private tables. `latest` is the last ledger secret of the earlier service.
+/// Decrypts the private tables. `latest` is the previous service's last ledger secret.
 pub(crate) fn read(history: &HistoryReader, latest: AesKey, progress: &(dyn Fn(u64) + Sync)) -> Result<PrivateTables> {
     let nothing = || ReplicationError::Raft("no private tables are missing".into());
     let shared = history.shared();
@@ -46,7 +46,7 @@ pub(crate) fn read(history: &HistoryReader, latest: AesKey, progress: &(dyn Fn(u
     Ok(PrivateTables { state, secrets })
 }
 
-/// Returns the ledger secrets of the earlier services.
+/// Returns the ledger secrets of all previous services, decrypting the secret chain with `latest`.
 fn earlier_secrets(latest: AesKey, records: &[(u64, HistoricalSecret)]) -> Result<LedgerSecrets, LedgerError> {
     if records.is_empty() {
         return LedgerSecrets::from_keys([(1, latest)]);
@@ -54,7 +54,7 @@ fn earlier_secrets(latest: AesKey, records: &[(u64, HistoricalSecret)]) -> Resul
     decrypt_chain(latest, records)
 }
 
-/// Checks that the latest of `secrets` authenticates the last transaction of the earlier service.
+/// Checks that the latest secret in `secrets` authenticates the previous service's last transaction.
 fn check_latest(history: &HistoryReader, last: u64, secrets: &LedgerSecrets) -> Result {
     let location = history
         .locate(last)
@@ -77,7 +77,7 @@ fn unreadable(why: &QueryError) -> LedgerError {
     }
 }
 
-/// Returns the private writes of an entry, if it has any, after comparing it with the leaf in the signed tree.
+/// Verifies an entry against its leaf in the signed Merkle tree, and returns its private writes, if any.
 fn private_writes(
     found: &Positioned,
     history: &HistoryReader,
@@ -89,7 +89,7 @@ fn private_writes(
     });
     let (signature, location) = known.map_err(|why| unreadable(&why))?.unwrap_or_default();
     if signature == Some(seqno) {
-        // Signature transactions write public tables only.
+        // Signature transactions only write to public tables.
         return Ok(None);
     }
     let leaf = location

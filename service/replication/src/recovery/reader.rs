@@ -1,4 +1,5 @@
-//! Reads and verifies a ledger without its secrets: complete chunk files, open ones, and the raft log after them.
+//! Reads and verifies a ledger without its secrets. The complete chunk files are read first, then the open chunk files,
+//! then the Raft log.
 
 use std::{
     path::{Path, PathBuf},
@@ -26,34 +27,34 @@ use crate::{
     store::{EntryReader, RebuiltChunks, sequence},
 };
 
-/// Name of the raft log in errors and reports.
+/// How errors and reports refer to the Raft log.
 const RAFT_LOG: &str = "Raft log";
 
-/// A ledger while it is being read.
+/// Reads a ledger's public tables during disaster recovery.
 pub(super) struct PublicReader {
     disk: Arc<dyn Disk>,
     directory: PathBuf,
     replay: Replay,
     /// Transactions after the last complete chunk file.
     chunks: RebuiltChunks,
-    /// Size of the entries that were read, in bytes.
+    /// Total size of the entries read so far, in bytes.
     bytes: u64,
-    /// Set while the ledger belongs to a service that is not open yet, and continues another one.
+    /// The state to fall back to while reading the transactions of a recovered service that has not been opened yet.
     unopened: Option<Box<BeforeUnopened>>,
-    /// Last transaction under a signature that was verified.
+    /// The last transaction covered by a verified signature.
     verified: TxId,
     rests: Vec<Rest>,
 }
 
-/// The ledger before the first transaction of a service that is not open yet.
+/// The replay state just before the first transaction of a recovered service that has not been opened yet.
 struct BeforeUnopened {
     replay: Replay,
     bytes: u64,
 }
 
-/// The unusable end of a file.
+/// Trailing data in a file that recovery cannot use.
 struct Rest {
-    /// Last transaction that was usable when the rest was found.
+    /// Seqno of the last usable transaction at the time this data was found.
     after: u64,
     file: String,
     bytes: u64,
@@ -62,13 +63,13 @@ struct Rest {
 
 /// Consecutive entries that end with a signature transaction.
 struct SignedGroup {
-    /// The entries with their lengths.
+    /// The decoded entries, each with its encoded length.
     entries: Vec<(u64, DecodedEntry)>,
     len: usize,
 }
 
 impl SignedGroup {
-    /// Decodes the entries up to the first signature; `None` if there is none.
+    /// Decodes entries up to and including the first signature transaction. Returns `None` if there is no signature.
     fn first_in(bytes: &[u8]) -> Option<Self> {
         let mut rest = bytes;
         let mut entries = Vec::new();
@@ -87,7 +88,7 @@ impl SignedGroup {
         }
     }
 
-    /// Checks that the entries continue the ledger, and that the service and one of its nodes signed them.
+    /// Checks that the entries continue the ledger, and that both the service and one of its nodes signed them.
     fn check(&self, replay: &Replay) -> Result<(), LedgerError> {
         let mut state = replay.state.clone();
         let mut tree: Tree = replay.history.tree().clone();
@@ -144,7 +145,7 @@ impl PublicReader {
         )
     }
 
-    /// Replays an entry of a complete chunk. The signature at the end of the chunk covers all its entries.
+    /// Replays an entry from a complete chunk. The signature at the end of the chunk covers all of the chunk's entries.
     fn complete_entry(&mut self, entry: PreparedEntry<DecodedEntry>) -> Result {
         let PreparedEntry {
             chunk,
@@ -174,7 +175,8 @@ impl PublicReader {
         Ok(())
     }
 
-    /// Keeps a copy from before the first transaction of a new service, until that service is open.
+    /// Tracks changes of service identity. Saves the replay state from before a new service's first transaction, and
+    /// drops it once that service is open.
     fn note_service(&mut self, service: &ServiceInfo, flags: u8) -> Result<(), LedgerError> {
         if service.is_open() {
             self.unopened = None;
@@ -200,8 +202,8 @@ impl PublicReader {
         Ok(())
     }
 
-    /// Reads the transactions after the complete chunks: open chunk files, of which any part may be missing after a
-    /// crash, and then the raft log.
+    /// Reads the transactions that follow the complete chunks. The open chunk files come first, although any part of
+    /// them may be missing after a crash, and then the Raft log.
     fn read_rest(&mut self, open: &[ChunkName], state_directory: &Path) -> Result {
         for name in open {
             let bytes = self.disk.read(&self.directory.join(name.to_string()))?;
@@ -230,8 +232,8 @@ impl PublicReader {
         }
     }
 
-    /// Continues with the raft log of the lost node. Its frames cannot be authenticated, but the signatures in each batch
-    /// can.
+    /// Replays the lost node's Raft log. Its frames cannot be authenticated, but each batch's signatures can be
+    /// verified.
     fn read_log(&mut self, directory: &Path) -> Result {
         let UnauthenticatedLog { entries, damage } = SegmentLog::read_unauthenticated(&*self.disk, directory)?;
         for entry in entries {
@@ -262,7 +264,7 @@ impl PublicReader {
         Ok(())
     }
 
-    /// Replays signed groups of entries up to the first invalid one. Returns their size in bytes.
+    /// Replays signed groups of entries, stopping at the first invalid group. Returns the number of bytes consumed.
     fn take_groups(&mut self, entries: &[u8]) -> Result<usize> {
         let mut used = 0;
         while let Some(group) = SignedGroup::first_in(entries.get(used..).unwrap_or_default()) {
@@ -309,7 +311,7 @@ impl PublicReader {
         Ok(())
     }
 
-    /// Records unusable bytes, unless they are zeros, which a crash leaves.
+    /// Records unusable trailing bytes for the report, unless they are all zeros, as a crash would leave them.
     fn note_rest(&mut self, file: impl ToString, bytes: &[u8]) {
         let Some(end) = bytes.iter().rposition(|byte| *byte != 0) else {
             return;
@@ -328,7 +330,8 @@ impl PublicReader {
         });
     }
 
-    /// Adds the last verified transaction to an error about an entry: what remains without that file.
+    /// Adds the last verified transaction to an entry error, so that the operator knows how much of the ledger is valid
+    /// without the damaged file.
     fn with_last_valid(&self, why: ReplicationError) -> ReplicationError {
         match why {
             ReplicationError::Ledger { file, seqno, source } => ReplicationError::Unrecoverable {
@@ -341,8 +344,8 @@ impl PublicReader {
         }
     }
 
-    /// Drops the transactions of a service that was never open. Returns the result: the replayed ledger, the chunks that
-    /// are not complete, the last view, and the dropped part.
+    /// Discards the transactions of any service that was never opened. Returns the replayed ledger, the incomplete
+    /// chunks, the last view and the discarded tail.
     pub(super) fn finish(mut self) -> Result<(Replay, RebuiltChunks, u64, Option<Discarded>)> {
         let end = self.replay.last();
         let mut dropped = Vec::new();
@@ -380,7 +383,7 @@ impl PublicReader {
     }
 }
 
-/// Returns the entries of a chunk file that may be incomplete, without its header and position table.
+/// Returns the entry bytes of a possibly incomplete chunk file, without the header and the offset table.
 fn entries_of(bytes: &[u8]) -> &[u8] {
     let Some((header, entries)) = bytes.split_first_chunk::<{ CHUNK_HEADER_LEN as usize }>() else {
         return &[];

@@ -12,14 +12,14 @@ use ledger::{
 use super::SnapshotOptions;
 use crate::{ReplicationError, Result, replay::ROOT_OF_SIGNATURE, store::FileCursor};
 
-/// A snapshot that was verified on its own, but not against the ledger yet.
+/// A snapshot that has been verified in isolation, but not yet against the ledger.
 pub(crate) struct LoadedSnapshot {
     base: BaseSnapshot,
     restored: Restored,
 }
 
 impl LoadedSnapshot {
-    /// Returns the part that is checked against the ledger, and the restored state.
+    /// Splits the snapshot into the metadata to check against the ledger, and the restored state.
     pub(crate) fn into_parts(self) -> (BaseSnapshot, Restored) {
         (self.base, self.restored)
     }
@@ -28,19 +28,19 @@ impl LoadedSnapshot {
 /// The snapshot from which the ledger is loaded.
 pub(crate) struct BaseSnapshot {
     pub(crate) name: SnapshotName,
-    /// Size of the file.
+    /// Size of the snapshot file in bytes.
     pub(crate) bytes: u64,
     file: PathBuf,
     digest: Digest,
     evidence: TxId,
-    /// Whether a signature in the ledger covers it.
+    /// Whether a later signature in the ledger has confirmed the snapshot.
     is_verified: bool,
 }
 
-/// Loads the newest complete snapshot, if there is any.
+/// Loads the newest complete snapshot, if there is one.
 ///
 /// # Errors
-/// The snapshot is invalid in a way that no crash explains.
+/// Fails if the snapshot is invalid in a way that a crash cannot explain.
 pub(crate) fn load_newest(
     disk: &dyn Disk,
     options: &SnapshotOptions,
@@ -49,7 +49,7 @@ pub(crate) fn load_newest(
 ) -> Result<Option<LoadedSnapshot>> {
     let mut all = list(disk, &options.directory)?;
     all.append(&mut list_read_only(disk, options)?);
-    // For equal names, the main directory takes precedence.
+    // If both directories contain the same snapshot name, the main directory takes precedence.
     let newest = all
         .into_iter()
         .rev()
@@ -59,7 +59,7 @@ pub(crate) fn load_newest(
         .transpose()
 }
 
-/// Returns the newest complete snapshot whose evidence is before `last`, if there is any.
+/// Returns the newest complete snapshot whose evidence precedes seqno `last`, if any.
 pub(crate) fn newest_before(disk: &dyn Disk, options: &SnapshotOptions, last: u64) -> Result<Option<SnapshotName>> {
     let all = list(disk, &options.directory)?
         .into_iter()
@@ -76,12 +76,13 @@ pub(crate) fn find(disk: &dyn Disk, options: &SnapshotOptions, name: SnapshotNam
     Ok(all.find(|(found, _)| *found == name).map(|(_, path)| path))
 }
 
-/// Checks that a ledger which ends with `last` is not older than a snapshot, before it is recovered.
+/// Checks, before disaster recovery, that no snapshot is newer than the ledger, which ends at seqno `last`.
 pub(crate) fn check_not_after(disk: &dyn Disk, options: &SnapshotOptions, last: u64) -> Result {
     let later = list(disk, &options.directory)?
         .into_iter()
         .filter(|(name, _)| name.seqno > last);
-    // A start could not ignore it there.
+    // A snapshot in the read-only directory cannot be renamed, so startup could not ignore it if its evidence is
+    // missing.
     let unproven = list_read_only(disk, options)?
         .into_iter()
         .filter(|(name, _)| name.evidence > last);
@@ -95,7 +96,8 @@ pub(crate) fn check_not_after(disk: &dyn Disk, options: &SnapshotOptions, last: 
     }
 }
 
-/// Renames the snapshots whose evidence is after `last`, where a recovered ledger continues with other transactions.
+/// Marks snapshots whose evidence comes after seqno `last` as ignored, because the recovered ledger continues from
+/// there with different transactions.
 pub(crate) fn ignore_unproven(disk: &dyn Disk, options: &SnapshotOptions, last: u64) -> Result {
     for (name, file) in list(disk, &options.directory)?
         .into_iter()
@@ -139,7 +141,7 @@ fn read(
     let reader = FileCursor { file: &*opened, at: 0 };
     let restored = snapshot::restore_of_any_identity(name, reader, secrets, candidates, &options.service_certificate);
     let restored = restored.map_err(|why| match why {
-        // The snapshot itself is authentic; the stored ledger secrets do not match it.
+        // The snapshot itself is authentic, but the stored ledger secrets do not match it.
         LedgerError::UnknownSecret { .. } => ReplicationError::ledger(name, name.seqno, why),
         why => invalid(&file, why),
     })?;
@@ -166,13 +168,13 @@ fn invalid(file: &Path, source: LedgerError) -> ReplicationError {
 }
 
 impl BaseSnapshot {
-    /// Creates an error about the snapshot file.
+    /// Wraps `source` in an error that identifies the snapshot file.
     pub(crate) fn invalid(&self, source: LedgerError) -> ReplicationError {
         invalid(&self.file, source)
     }
 
-    /// Checks the snapshot against the next ledger entry, whose replay resulted in `replayed`. `last` and `signed` are
-    /// the last transaction and the last signature after it.
+    /// Checks the snapshot against the next ledger entry, whose replay result is `replayed`. `last` and `signed` are
+    /// the last transaction and the last signature seqno after replaying that entry.
     pub(crate) fn check(&mut self, (last, signed): (TxId, u64), bytes: &[u8], replayed: Result<u8>) -> Result<u8> {
         let flags = replayed.map_err(|why| self.attribute(why))?;
         self.is_verified |= signed > self.name.seqno;
@@ -182,8 +184,9 @@ impl BaseSnapshot {
         Ok(flags)
     }
 
-    /// Attributes a mismatch to the snapshot if it occurs at the first signature after it. That signature covers the
-    /// Merkle tree that the snapshot started, so the snapshot belongs to another ledger.
+    /// Attributes a Merkle root mismatch to the snapshot if it occurs at the first signature after the snapshot. That
+    /// signature covers the tree restored from the snapshot, so a mismatch means that the snapshot belongs to another
+    /// ledger.
     fn attribute(&self, why: ReplicationError) -> ReplicationError {
         match why {
             ReplicationError::Ledger {
@@ -210,7 +213,7 @@ impl BaseSnapshot {
         })
     }
 
-    /// Checks that the ledger, which ends with `last`, contains the evidence of the snapshot.
+    /// Checks that the ledger, which ends at seqno `last`, contains the snapshot's evidence.
     pub(crate) fn check_reached(&self, last: u64) -> Result {
         if last > self.evidence.seqno {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Requests for snapshots, and the status of the last one.
+//! The queue of snapshot requests, and the snapshot writer's status.
 
 use std::{
     sync::{
@@ -15,28 +15,28 @@ use tokio::sync::watch;
 
 use crate::CommittedState;
 
-/// Status of snapshots.
+/// Status of the snapshot writer and the latest snapshot.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SnapshotStatus {
-    /// Last complete snapshot, found at startup or written since.
+    /// The latest complete snapshot, whether found at startup or written since.
     pub last: Option<SnapshotName>,
-    /// Size of its file, in bytes.
+    /// Size of the latest snapshot file, in bytes.
     pub bytes: u64,
-    /// Time that it took, if this process has written it.
+    /// How long the latest snapshot took to write, if this process wrote it.
     pub took: Option<Duration>,
-    /// Snapshots written by this process.
+    /// Number of snapshots written by this process.
     pub taken: u64,
-    /// Failed attempts.
+    /// Number of failed snapshot attempts.
     pub failures: u64,
     /// Whether a snapshot is pending or being written.
     pub writing: bool,
 }
 
-/// The transaction that proves a snapshot of the leader.
+/// The evidence transaction that the leader committed for a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SnapshotEvidence {
     pub(crate) tx_id: TxId,
-    /// Digest of the file without its receipt.
+    /// Digest of the snapshot file, excluding its receipt.
     pub(crate) digest: Digest,
 }
 
@@ -44,17 +44,17 @@ pub(crate) struct SnapshotEvidence {
 pub(crate) struct SnapshotJob {
     /// The state to write.
     pub(crate) committed: Arc<CommittedState>,
-    /// Merkle leaf of its last transaction.
+    /// Merkle leaf of the state's last transaction.
     pub(crate) leaf: Digest,
     /// First transaction of each view.
     pub(crate) views: Vec<TxId>,
-    /// Ledger secrets, possibly including later ones.
+    /// The ledger secrets, which may include secrets that apply after this state.
     pub(crate) secrets: Arc<LedgerSecrets>,
-    /// Evidence of the same snapshot on the leader; `None` if this node is the leader.
+    /// The leader's evidence for the same snapshot, or `None` if this node is the leader.
     pub(crate) evidence: Option<SnapshotEvidence>,
 }
 
-/// Passes snapshot requests from the commit thread to the writer. At most one request waits.
+/// Passes snapshot requests from the commit thread to the writer. At most one request is queued at a time.
 pub(crate) struct SnapshotQueue {
     waiting: Mutex<Waiting>,
     wake: Condvar,
@@ -64,14 +64,14 @@ pub(crate) struct SnapshotQueue {
 
 #[derive(Default)]
 struct Waiting {
-    /// A request will follow when its batch is committed.
+    /// Whether a request will be queued once its batch is committed.
     is_announced: bool,
     job: Option<SnapshotJob>,
     is_working: bool,
 }
 
 impl SnapshotQueue {
-    /// Creates a queue with the status of earlier snapshots.
+    /// Creates a queue with the given initial snapshot status.
     pub(crate) fn new(status: SnapshotStatus) -> Self {
         Self {
             waiting: Mutex::default(),
@@ -81,12 +81,11 @@ impl SnapshotQueue {
         }
     }
 
-    /// Returns the status of snapshots.
     pub(crate) fn status(&self) -> SnapshotStatus {
         self.status.borrow().clone()
     }
 
-    /// Watches the status of snapshots.
+    /// Subscribes to snapshot status changes.
     pub(crate) fn watch(&self) -> watch::Receiver<SnapshotStatus> {
         self.status.subscribe()
     }
@@ -96,13 +95,13 @@ impl SnapshotQueue {
         self.status.borrow().writing
     }
 
-    /// Returns the size of the last complete snapshot.
+    /// Returns the size of the latest complete snapshot, in bytes.
     pub(crate) fn last_bytes(&self) -> u64 {
         self.status.borrow().bytes
     }
 
-    /// Announces a request that will follow when its batch is committed, so that clients of this batch already see it
-    /// as pending.
+    /// Announces a request that will be queued once its batch is committed, so that the batch's clients already see the
+    /// snapshot as pending.
     pub(crate) fn announce(&self) {
         self.waiting().is_announced = true;
         self.status.send_modify(|status| status.writing = true);
@@ -117,7 +116,7 @@ impl SnapshotQueue {
         }
     }
 
-    /// Queues a request, replacing one that is still waiting.
+    /// Queues a request, replacing any request that is still waiting.
     pub(crate) fn push(&self, job: SnapshotJob) {
         let mut waiting = self.waiting();
         if self.is_closed() {
@@ -128,7 +127,7 @@ impl SnapshotQueue {
         self.wake.notify_one();
     }
 
-    /// Waits for a request; `None` once the queue is closed.
+    /// Blocks until a request is available. Returns `None` once the queue is closed.
     pub(crate) fn wait_next(&self) -> Option<SnapshotJob> {
         let mut waiting = self.waiting();
         loop {
@@ -143,7 +142,7 @@ impl SnapshotQueue {
         }
     }
 
-    /// Returns the waiting request, if any.
+    /// Takes the queued request, if any, without blocking.
     pub(crate) fn try_next(&self) -> Option<SnapshotJob> {
         let mut waiting = self.waiting();
         let job = waiting.job.take().filter(|_| !self.is_closed())?;
@@ -178,7 +177,7 @@ impl SnapshotQueue {
         });
     }
 
-    /// Closes the queue, which also aborts a snapshot that is being written.
+    /// Closes the queue, which also aborts any snapshot that is being written.
     pub(crate) fn close(&self) {
         let mut waiting = self.waiting();
         self.closed.store(true, SeqCst);
@@ -188,7 +187,6 @@ impl SnapshotQueue {
         self.wake.notify_all();
     }
 
-    /// Returns whether the queue is closed.
     pub(crate) fn is_closed(&self) -> bool {
         self.closed.load(SeqCst)
     }

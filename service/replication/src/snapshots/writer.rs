@@ -1,4 +1,4 @@
-//! Writes snapshots, each to a file that is renamed once its evidence is committed.
+//! Writes each snapshot to a temporary file, which is renamed once the snapshot's evidence is committed.
 
 use std::{
     io,
@@ -26,16 +26,16 @@ use crate::{
     transaction::{SequencerRequest, Submission},
 };
 
-/// Disk space that snapshots leave for the ledger.
+/// Free disk space, in bytes, that snapshots must leave available for the ledger.
 const RESERVED_BYTES: u64 = 64 << 20;
 
-/// Name prefix of incomplete files.
+/// File name prefix for incomplete snapshots.
 const UNFINISHED: &str = "unfinished_";
 
 /// Bytes written between syncs. This limits the burst of writes that concurrent commits have to wait for.
 const SYNC_EVERY: u64 = 16 << 20;
 
-/// Purpose of syncs of the content.
+/// Label for syncs of a snapshot file's contents.
 const CONTENT: &str = "content of a snapshot";
 
 /// Reason why a snapshot was abandoned.
@@ -63,11 +63,11 @@ pub(crate) enum SnapshotError {
     Panicked,
 }
 
-/// Writes snapshots: first the state, then the evidence transaction, then the receipt.
+/// Writes a snapshot by storing the state, committing the evidence transaction, and appending the receipt.
 pub(crate) struct SnapshotWriter {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) directory: PathBuf,
-    /// Number of complete files that stay.
+    /// Maximum number of complete snapshot files to retain.
     pub(super) max_files: Option<NonZeroUsize>,
     /// Whether the receipts are COSE messages.
     pub(super) cose_receipts: bool,
@@ -75,7 +75,7 @@ pub(crate) struct SnapshotWriter {
     pub(super) history: Arc<HistoryReader>,
 }
 
-/// A snapshot file that still lacks its receipt.
+/// A snapshot file whose receipt has not been appended yet.
 pub(crate) struct WrittenSnapshot<'a> {
     file: UnfinishedFile<'a>,
     seqno: u64,
@@ -84,12 +84,12 @@ pub(crate) struct WrittenSnapshot<'a> {
 }
 
 impl WrittenSnapshot<'_> {
-    /// Returns the evidence transaction, which claims the digest of the file.
+    /// Returns the evidence transaction, whose claim is the snapshot file's digest.
     pub(crate) fn evidence(&self) -> PendingTransaction {
         PendingTransaction::evidence(snapshot::evidence(&self.digest, self.seqno), self.digest)
     }
 
-    /// Checks that the leader has written the same bytes, and returns the evidence transaction.
+    /// Checks that this snapshot's digest matches the leader's evidence, and returns the evidence transaction's ID.
     fn check(&self, evidence: &SnapshotEvidence) -> Result<TxId, SnapshotError> {
         if self.digest == evidence.digest {
             return Ok(evidence.tx_id);
@@ -100,7 +100,6 @@ impl WrittenSnapshot<'_> {
     }
 }
 
-/// A complete snapshot.
 pub(crate) struct CompletedSnapshot {
     name: SnapshotName,
     bytes: u64,
@@ -124,7 +123,7 @@ impl SnapshotWriter {
     ) -> Result<CompletedSnapshot, SnapshotError> {
         let written = self.write(&job)?;
         let evidence = job.evidence;
-        // Releases the state early.
+        // Drop the job now to release its state early.
         drop(job);
         let evidence = match evidence {
             Some(evidence) => written.check(&evidence)?,
@@ -133,11 +132,11 @@ impl SnapshotWriter {
         self.finish(written, evidence)
     }
 
-    /// Writes the copy of a snapshot of the leader on the current thread, if one is requested.
+    /// Writes any requested copies of the leader's snapshots on the current thread.
     pub(super) fn write_copies(&self) {
         while let Some(job) = self.queue.try_next() {
             let copy = |evidence| self.write(&job).and_then(|written| self.finish_copy(written, evidence));
-            // Only the leader requests others, and writes them itself.
+            // Jobs without evidence are only requested by a leader, which writes them itself.
             let outcome = job.evidence.as_ref().map_or(Err(SubmitError::NotLeader.into()), copy);
             self.record_outcome(outcome);
         }
@@ -152,7 +151,7 @@ impl SnapshotWriter {
         self.finish(written, evidence)
     }
 
-    /// Returns the waiting request, if any.
+    /// Takes the queued snapshot request, if any.
     pub(crate) fn next_job(&self) -> Option<SnapshotJob> {
         self.queue.try_next()
     }
@@ -187,7 +186,7 @@ impl SnapshotWriter {
         }
     }
 
-    /// Completes the file after the `evidence` transaction was committed.
+    /// Appends the receipt and renames the snapshot file. The `evidence` transaction must already be committed.
     pub(crate) fn finish(
         &self,
         written: WrittenSnapshot<'_>,
@@ -211,7 +210,7 @@ impl SnapshotWriter {
         })
     }
 
-    /// Records the outcome, and removes the file of an abandoned snapshot.
+    /// Records a snapshot's outcome, and deletes its file if the snapshot was abandoned.
     pub(crate) fn record_outcome(&self, outcome: Result<CompletedSnapshot, SnapshotError>) {
         match outcome {
             Ok(CompletedSnapshot { name, bytes, took }) => {
@@ -228,7 +227,7 @@ impl SnapshotWriter {
                     tracing::warn!(directory = %self.directory.display(), error = %why,
                         "failed to write a snapshot; no transactions are affected, and the node will try again later");
                 }
-                // Otherwise the next start removes it.
+                // If this fails, the next startup deletes the file.
                 let _ = remove_unfinished(&*self.disk, &self.directory);
                 self.queue.record_failure(!is_expected);
             }
@@ -243,7 +242,7 @@ fn submit(requests: &WeakSender<SequencerRequest>, transaction: PendingTransacti
     requests
         .blocking_send(SequencerRequest::Submit(Box::new(submission)))
         .map_err(|_| SubmitError::Stopping)?;
-    // The sender must not keep the channel open while this thread waits for the outcome.
+    // Drop the sender so that it does not keep the channel open while this thread waits for the outcome.
     drop(requests);
     answer.blocking_recv().unwrap_or(Err(SubmitError::Stopping))
 }
@@ -262,7 +261,7 @@ pub(super) struct UnfinishedFile<'a> {
 }
 
 impl<'a> UnfinishedFile<'a> {
-    /// Creates a file. Writes to it fail once `queue` is closed.
+    /// Creates the temporary file. Writes to it fail once `queue` is closed.
     pub(super) fn create(
         disk: &'a dyn Disk,
         directory: &'a Path,
@@ -319,13 +318,14 @@ impl io::Write for UnfinishedFile<'_> {
     }
 }
 
-/// Creates the directory for new snapshots if needed, and removes incomplete files in it.
+/// Creates the snapshot directory if needed, and deletes any incomplete files in it.
 pub(crate) fn prepare_directory(disk: &dyn Disk, options: &SnapshotOptions) -> Result {
     ensure_directory(disk, &options.directory)?;
     Ok(remove_unfinished(disk, &options.directory)?)
 }
 
-/// Removes the oldest complete snapshots while there are more than `max_files`. They only take space, so a failure is logged.
+/// Deletes the oldest complete snapshots until at most `max_files` remain. Surplus files only waste space, so failures
+/// are just logged.
 pub(crate) fn remove_old(disk: &dyn Disk, directory: &Path, max_files: Option<NonZeroUsize>) {
     let Some(max_files) = max_files else { return };
     let removed = list(disk, directory).and_then(|mut all| {
@@ -342,7 +342,7 @@ pub(crate) fn remove_old(disk: &dyn Disk, directory: &Path, max_files: Option<No
     }
 }
 
-/// Removes incomplete files of this and earlier processes.
+/// Deletes incomplete snapshot files left by this process or previous processes.
 fn remove_unfinished(disk: &dyn Disk, directory: &Path) -> Result<(), DiskError> {
     for name in disk.list(directory)?.iter().filter(|name| name.starts_with(UNFINISHED)) {
         disk.remove(&directory.join(name))?;

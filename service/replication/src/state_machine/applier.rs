@@ -21,16 +21,17 @@ use crate::{
     store::{ChunkPosition, LedgerStore},
 };
 
-/// Appends committed batches to the ledger of this node.
+/// Appends committed batches to this node's ledger.
 pub(crate) struct Applier {
     shared: Arc<ReplicaState>,
     store: LedgerStore,
     checkpoint: Arc<CheckpointFile>,
     last_applied: Option<LogId<u64>>,
     membership: StoredMembership<u64, BasicNode>,
-    /// Copies the snapshots of the leader; `None` if snapshots are disabled.
+    /// Reproduces the leader's snapshots. `None` if snapshots are disabled.
     copies: Option<SnapshotCopies>,
-    /// Whether a fetched batch could not be written. The ledger files may have a part of it, so the node has to stop.
+    /// The error, if a fetched batch could not be written. The ledger files may then contain part of the batch, so the
+    /// node must stop.
     failed: Option<String>,
 }
 
@@ -54,7 +55,7 @@ impl Applier {
         }
     }
 
-    /// Returns the last applied raft log entry, and the membership at that entry.
+    /// Returns the last applied Raft log entry, and the membership as of that entry.
     pub(super) fn position(&self) -> LogPosition {
         (self.last_applied, self.membership.clone())
     }
@@ -67,7 +68,8 @@ impl Applier {
         self.last_applied = Some(log_id);
     }
 
-    /// Applies a batch. openraft does not detect a panic here, so clients would wait forever.
+    /// Applies a batch, converting any panic into an error. openraft would not detect a panic here, so clients would
+    /// wait forever.
     pub(super) fn apply(&mut self, log_id: LogId<u64>, content: &BatchContent) -> Result {
         self.check_usable()?;
         catch_panic(ReplicationError::Panicked, || self.apply_batch(log_id, content))
@@ -76,7 +78,8 @@ impl Applier {
     fn apply_batch(&mut self, log_id: LogId<u64>, content: &BatchContent) -> Result {
         let last = self.shared.committed().state.tx_id();
         if !content.follows(last, log_id.leader_id.term) {
-            // A node that has fetched chunk files receives log entries with the same transactions.
+            // No warning is needed for duplicates. A node that has fetched chunk files also receives log entries with
+            // the same transactions.
             if content.first.seqno > last.seqno || content.first.view > last.view {
                 tracing::warn!(first = %content.first, "skipping a stale batch");
             }
@@ -84,7 +87,7 @@ impl Applier {
         }
         match self.shared.pop_in_flight(content.first) {
             Some(batch) => {
-                // The leader takes snapshots itself.
+                // This node sealed the batch, so it is the leader and takes its own snapshots.
                 self.copies.iter().for_each(SnapshotCopies::clear);
                 self.append_and_publish(Some(log_id), &content.entries, batch)
             }
@@ -108,8 +111,8 @@ impl Applier {
         Ok(())
     }
 
-    /// Copies the snapshot of the leader that a batch announces. `first` is the first seqno of the batch, and `end` the
-    /// Merkle leaf of its last transaction if it ends a chunk.
+    /// Reproduces the leader's snapshot if a batch contains its evidence. `first` is the batch's first seqno. If the
+    /// batch ends a chunk, `end` is the Merkle leaf of its last transaction.
     fn copy_snapshot(&self, first: u64, end: Option<Digest>) {
         let Some(copies) = &self.copies else { return };
         let committed = self.shared.committed();
@@ -125,18 +128,18 @@ impl Applier {
         }
     }
 
-    /// Returns where the next transaction starts in the chunk files, and its seqno.
+    /// Returns the chunk file position and the seqno of the next transaction.
     pub(crate) fn next_position(&self) -> (ChunkPosition, u64) {
         let next = self.shared.committed().state.tx_id().seqno + 1;
         (self.store.next_position(next), next)
     }
 
-    /// Applies a signed batch from a chunk file of another node, if it starts with the next transaction. Returns whether
-    /// it does: the raft log may have provided the same transactions meanwhile.
+    /// Applies a signed batch fetched from another node's chunk file. Returns `false` if the batch does not start at
+    /// the next seqno, which happens when the Raft log has delivered the same transactions in the meantime.
     ///
     /// # Errors
-    /// The batch is invalid, so another copy of the file is needed. If this node cannot write, all later calls of
-    /// [`Self::apply`] and [`Self::install`] fail.
+    /// Fails if the batch is invalid, in which case another copy of the file is needed. Also fails if this node cannot
+    /// write, after which all calls to [`Self::apply`] and [`Self::install`] fail too.
     pub(crate) fn append_fetched(&mut self, first: u64, entries: &[u8]) -> Result<bool> {
         self.check_usable()?;
         if self.shared.committed().state.tx_id().seqno + 1 != first {
@@ -151,12 +154,12 @@ impl Applier {
         self.check_usable().map(|()| true)
     }
 
-    /// Refuses all further batches, because the node has stopped.
+    /// Marks the node as stopped, so that all further batches are rejected.
     pub(crate) fn stop(&mut self) {
         self.failed.get_or_insert_with(|| "the node has stopped".to_owned());
     }
 
-    /// Returns whether this node cannot write to its ledger any more.
+    /// Returns whether this node can no longer write to its ledger.
     pub(crate) fn has_failed(&self) -> bool {
         self.failed.is_some()
     }
@@ -167,7 +170,7 @@ impl Applier {
             .map_or(Ok(()), |why| Err(ReplicationError::Raft(why)))
     }
 
-    /// Continues after a raft snapshot, whose transactions are in the ledger files already.
+    /// Installs a Raft snapshot whose transactions are already in the ledger files.
     pub(super) fn install(&mut self, meta: &SnapshotMeta<u64, BasicNode>, end: ChunkEnd) -> Result {
         self.check_usable()?;
         let committed = self.shared.committed();
@@ -190,7 +193,7 @@ impl Applier {
             .write(Checkpoint::new(end, meta.last_log_id, membership))
     }
 
-    /// Decodes the entries of a batch, the last of which is a signature.
+    /// Decodes a batch's entries, the last of which must be a signature transaction.
     fn decode_batch(&self, entries: &[u8]) -> Result<InFlightBatch> {
         let mut state = self.shared.committed().state.clone();
         let mut tree = self.shared.history().tree().clone();
@@ -230,7 +233,7 @@ impl Applier {
         }
         let ends_chunk =
             last_flags & entry::FLAG_CHUNK_AFTER != 0 && !failpoints::active(Failpoint::ReplicatedChunkEndIgnored);
-        // The last transaction of the batch wrote the signature.
+        // The state now holds the signature written by the batch's last transaction.
         let cose = state.get(tables::COSE_SIGNATURES, &UNIT_KEY);
         let time = SigningTime::read(cose.map(|stored| stored.value.as_ref()));
         let committed = Arc::new(CommittedState {
@@ -247,8 +250,8 @@ impl Applier {
         })
     }
 
-    /// Appends entries to the ledger files and publishes the resulting state. `log_id` is their position in the raft
-    /// log, if the log can be purged up to it.
+    /// Appends entries to the ledger files and publishes the resulting state. `log_id` is the entries' Raft log
+    /// position, if the log can be purged up to that position.
     fn append_and_publish(&mut self, log_id: Option<LogId<u64>>, entries: &[u8], batch: InFlightBatch) -> Result {
         let offset = self.store.append(batch.first.seqno, entries)?;
         if log_id.is_some() {
@@ -275,7 +278,7 @@ impl Applier {
             self.store.end_recovery()?;
         }
         self.shared.set_chunk_bytes(self.store.chunk_bytes());
-        // Freed after the answers.
+        // Hold on to the previous state so that it is freed only after the clients have their responses.
         let _previous = self.shared.publish(batch.committed);
         if batch.ends_chunk {
             self.shared.chunk_completed();

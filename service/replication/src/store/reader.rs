@@ -1,4 +1,4 @@
-//! Reads the ledger directory while it is written: whole chunks, and single entries.
+//! Reads whole chunks and individual entries from the ledger directory, concurrently with writes.
 
 use std::{
     collections::BTreeMap,
@@ -17,17 +17,17 @@ use ledger::{
 
 use crate::ReplicationError;
 
-/// Reads single entries from the ledger directory.
+/// Reads individual entries from the ledger directory.
 #[derive(Clone)]
 pub(crate) struct EntryReader {
     disk: Arc<dyn Disk>,
     directory: PathBuf,
-    /// Current file name of each chunk, by first seqno.
+    /// Each chunk's current file name, keyed by first seqno.
     pub(super) names: Arc<RwLock<BTreeMap<u64, ChunkName>>>,
 }
 
 impl EntryReader {
-    /// Creates a reader for these files, by first seqno.
+    /// Creates a reader for the chunk files in `names`, which is keyed by first seqno.
     pub(crate) fn new(disk: Arc<dyn Disk>, directory: PathBuf, names: BTreeMap<u64, ChunkName>) -> Self {
         Self {
             disk,
@@ -42,7 +42,7 @@ impl EntryReader {
         ChunkReader::open(name, Cursor::new(bytes)).map_err(|why| ReplicationError::ledger(name, name.start, why))
     }
 
-    /// Returns the complete chunks that end with `last` at the latest, in order.
+    /// Returns the complete chunks that end at or before seqno `last`, in order.
     pub(crate) fn complete_chunks(&self, last: u64) -> Vec<ChunkName> {
         let names = self.names.read().unwrap_or_else(PoisonError::into_inner);
         names
@@ -52,7 +52,7 @@ impl EntryReader {
             .collect()
     }
 
-    /// Returns the current file name of the chunk with this first seqno.
+    /// Returns the current file name of the chunk that starts at seqno `start`.
     pub(crate) fn name(&self, start: u64) -> Option<ChunkName> {
         self.names
             .read()
@@ -61,7 +61,7 @@ impl EntryReader {
             .copied()
     }
 
-    /// Returns whether there is a chunk with this first seqno.
+    /// Returns whether a chunk starts at seqno `start`.
     pub(crate) fn has(&self, start: u64) -> bool {
         self.names
             .read()
@@ -69,7 +69,8 @@ impl EntryReader {
             .contains_key(&start)
     }
 
-    /// Opens a chunk file under its current name, with the names locked so that it is not renamed meanwhile.
+    /// Opens the chunk that starts at seqno `start`. The name map stays locked during the call, so that the file cannot
+    /// be renamed concurrently.
     pub(crate) fn open(&self, start: u64) -> Result<ChunkFile, LedgerError> {
         let names = self.names.read().unwrap_or_else(PoisonError::into_inner);
         let missing = LedgerError::NoLeaf {
@@ -103,29 +104,29 @@ impl EntryReader {
     }
 }
 
-/// An open chunk file. It stays readable when the file is renamed.
+/// A read handle to a chunk file. The handle remains valid if the file is renamed.
 pub(crate) struct ChunkFile {
     name: ChunkName,
     file: Box<dyn DiskFile>,
-    /// Its length, once it was needed. An open chunk can have grown since.
+    /// The file length, cached on first use. An incomplete chunk may have grown since then.
     length: Option<u64>,
     window: Window,
     loaded: usize,
 }
 
 impl ChunkFile {
-    /// Returns the first seqno.
+    /// Returns the chunk's first seqno.
     pub(crate) fn start(&self) -> u64 {
         self.name.start
     }
 
-    /// Returns the last seqno of a complete chunk.
+    /// Returns the chunk's last seqno, or `None` if the chunk is not complete.
     pub(crate) fn last(&self) -> Option<u64> {
         self.name.end.filter(|_| self.name.committed)
     }
 
-    /// Reads entries of a complete chunk from `offset` on, up to `limit` bytes. Returns them with the offset at which the
-    /// last entry ends. The host may have modified the file.
+    /// Reads up to `limit` bytes of entry data from a complete chunk, starting at `offset`. Also returns the offset at
+    /// which the chunk's last entry ends. The data is unverified, and the host may have modified it.
     pub(crate) fn read_entries(&self, offset: u64, limit: u64) -> Result<(Vec<u8>, u64), LedgerError> {
         let mut header = [0; CHUNK_HEADER_LEN as usize];
         self.file.read_at(0, &mut header)?;
@@ -136,17 +137,18 @@ impl ChunkFile {
         Ok((bytes, end))
     }
 
-    /// Returns the number of bytes that were read for entries, which is the most memory that these hold.
+    /// Returns the total number of bytes read so far, which is an upper bound on the memory held by the returned
+    /// entries.
     pub(crate) fn loaded(&self) -> usize {
         self.loaded
     }
 
-    /// Reads the entry at `offset`. Entries beside it come from the same read of the file, and share its memory.
+    /// Reads the entry at `offset`. Neighbouring entries are served from the same file read and share its buffer.
     pub(crate) fn read(&mut self, offset: u64) -> Result<Bytes, LedgerError> {
         if let Some(entry) = self.window.entry(offset) {
             return Ok(entry);
         }
-        // The disk may be unable to read something beside the entry.
+        // Ignore a failure here, because the unreadable part of the window may lie outside the entry.
         if let Ok(window) = self.window_at(offset) {
             self.loaded += window.bytes.len();
             self.window = window;
@@ -154,7 +156,8 @@ impl ChunkFile {
         if let Some(entry) = self.window.entry(offset) {
             return Ok(entry);
         }
-        // It is large, or the window could not be read, or the host has modified the file.
+        // Fall back to a direct read. The entry is too large for the window, the window was unreadable, or the host has
+        // modified the file.
         let mut cursor = FileCursor {
             file: &*self.file,
             at: 0,
@@ -173,7 +176,7 @@ impl ChunkFile {
     }
 }
 
-/// The part of a chunk file that was read last.
+/// A read buffer that holds the most recently read part of a chunk file.
 #[derive(Default)]
 struct Window {
     start: u64,
@@ -181,10 +184,10 @@ struct Window {
 }
 
 impl Window {
-    /// Size in bytes: some dozens of entries.
+    /// Window size in bytes, enough for a few dozen entries.
     const SIZE: u64 = 16 << 10;
 
-    /// Returns the entry at an offset of the file, if the window contains all of it.
+    /// Returns the entry at file offset `offset`, if it lies entirely within the window.
     fn entry(&self, offset: u64) -> Option<Bytes> {
         let at = usize::try_from(offset.checked_sub(self.start)?).ok()?;
         let rest = self.bytes.get(at..)?;
@@ -193,7 +196,8 @@ impl Window {
         rest.get(..end).map(|entry| self.bytes.slice_ref(entry))
     }
 
-    /// Reads the window around an offset: most of it after the offset; or before, if the file is read backwards.
+    /// Reads a new window for `offset`. The window starts at `offset`, unless the file is being read backwards, in
+    /// which case most of the window precedes `offset`.
     fn moved_to(&self, offset: u64, file: &dyn DiskFile, file_length: u64) -> Result<Self, LedgerError> {
         let before = if offset < self.start { Self::SIZE / 4 * 3 } else { 0 };
         let start = offset.saturating_sub(before);

@@ -1,4 +1,5 @@
-//! The receiver: asks the nodes of a service for pieces of files, and fetches the ledger of a node that joins.
+//! The receiving side of file transfers. It requests file parts from the service's nodes, and downloads the ledger for
+//! a joining node.
 
 use std::{path::Path, sync::Arc, time::Duration};
 
@@ -19,7 +20,8 @@ use crate::{
     store::{ChunkPosition, ensure_directory, sequence},
 };
 
-/// Time limits for one piece. After each of them the silent nodes are asked again, because the message may be lost.
+/// Successive timeouts for fetching one part of a file. After each timeout, unresponsive nodes are asked again, because
+/// the message may have been lost.
 const PIECE_TIMEOUTS: [Duration; 4] = [
     Duration::from_secs(1),
     Duration::from_secs(2),
@@ -27,30 +29,30 @@ const PIECE_TIMEOUTS: [Duration; 4] = [
     Duration::from_secs(8),
 ];
 
-/// Pause before all nodes are asked again.
+/// Delay before retrying all nodes.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Temporary name of a snapshot file. The next start removes it.
+/// Temporary name for a snapshot file that is being downloaded. A leftover file is deleted at the next startup.
 const UNFINISHED: &str = "unfinished_fetched";
 
-/// Attempts to fetch one piece, a second apart.
+/// Maximum number of attempts to fetch one part of a file. Attempts are one second apart.
 const MAX_ATTEMPTS: u32 = 60;
 
-/// A piece of a complete chunk.
+/// Part of a complete chunk file, as received from another node.
 pub(crate) struct ChunkPiece {
     /// Last seqno of the chunk.
     pub(crate) last: u64,
-    /// Offset at which its entries end.
+    /// File offset at which the chunk's entries end.
     pub(crate) end: u64,
     pub(crate) entries: Bytes,
 }
 
-/// Fetches ledger files from the nodes of a service. If one fails, the next one continues.
+/// Fetches ledger files from a service's nodes, failing over to the next node on error.
 pub(crate) struct FileSource {
     transport: Arc<dyn Transport>,
-    /// Node IDs; the first one is asked first.
+    /// Node IDs, in the order in which they are tried.
     nodes: Vec<String>,
-    /// How often all nodes are asked for a piece.
+    /// Number of times to try all nodes for each part of a file.
     attempts: u32,
 }
 
@@ -63,24 +65,23 @@ impl FileSource {
         }
     }
 
-    /// Asks all nodes up to `attempts` times for each piece.
+    /// Sets how many times all nodes are tried for each part of a file.
     fn with_attempts(self, attempts: u32) -> Self {
         Self { attempts, ..self }
     }
 
-    /// Returns the number of nodes.
     pub(crate) fn len(&self) -> usize {
         self.nodes.len()
     }
 
-    /// Continues with the next node, because a file of the current one is invalid.
+    /// Switches to the next node, because the current node sent an invalid file.
     pub(crate) fn skip_node(&mut self) {
         if !self.nodes.is_empty() {
             self.nodes.rotate_left(1);
         }
     }
 
-    /// Returns the files that can be fetched.
+    /// Asks which files can be fetched.
     pub(crate) async fn overview(&mut self) -> Result<Overview, TransferError> {
         let read = |response, _| match response {
             FileResponse::Overview(overview) => Some(overview),
@@ -89,7 +90,7 @@ impl FileSource {
         self.ask(FileRequest::Overview, "the list of files", read).await
     }
 
-    /// Returns the entries of a complete chunk from a position on: at least one byte.
+    /// Fetches entry data from a complete chunk, starting at `position`. Returns at least one byte.
     pub(crate) async fn chunk(&mut self, position: ChunkPosition) -> Result<ChunkPiece, TransferError> {
         let read = |response, entries: Bytes| match response {
             FileResponse::Chunk { last, end } if !entries.is_empty() => Some(ChunkPiece { last, end, entries }),
@@ -99,7 +100,7 @@ impl FileSource {
         self.ask(FileRequest::Chunk(position), &file, read).await
     }
 
-    /// Returns a piece of a snapshot file, and the size of the file.
+    /// Fetches part of a snapshot file, and returns it with the file's total size.
     pub(crate) async fn snapshot(&mut self, name: &str, offset: u64) -> Result<(Bytes, u64), TransferError> {
         let read = |response, piece: Bytes| match response {
             FileResponse::Snapshot { size } if !piece.is_empty() => Some((piece, size)),
@@ -116,7 +117,7 @@ impl FileSource {
         .await
     }
 
-    /// Asks one node after the other until `read` accepts a response.
+    /// Sends `request` to each node in turn until `read` accepts a response.
     async fn ask<T>(
         &mut self,
         request: FileRequest,
@@ -127,7 +128,7 @@ impl FileSource {
             file: file.to_owned(),
             why,
         };
-        // The sender may not be a member yet.
+        // Use Raft ID 0, because this node may not be a member yet.
         let head = NodeRequest {
             from: 0,
             leads: None,
@@ -149,7 +150,8 @@ impl FileSource {
         }
     }
 
-    /// Asks all nodes, and the silent ones again after the others: an answer may be lost, and the others may be gone.
+    /// Tries every node, and then retries the nodes that timed out. A response may have been lost, and the other nodes
+    /// may be down.
     async fn ask_all<T>(
         &mut self,
         message: &Bytes,
@@ -179,13 +181,13 @@ impl FileSource {
         Err(last)
     }
 
-    /// Asks this node first from now on.
+    /// Makes `node` the first node to try from now on.
     fn prefer(&mut self, node: &str) {
         let place = self.nodes.iter().position(|known| known == node);
         self.nodes.rotate_left(place.unwrap_or_default());
     }
 
-    /// Asks a node once; `None` if it does not answer in time.
+    /// Sends one request to `node`. Returns `None` if the node does not respond within `limit`.
     async fn send(
         &self,
         node: &str,
@@ -202,24 +204,24 @@ impl FileSource {
     }
 }
 
-// The whole ledger, for a node that joins a service.
+// Downloading the whole ledger for a joining node.
 
 /// Progress of [`fetch_ledger`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FetchProgress {
-    /// Last seqno in the chunk files that were fetched.
+    /// Last seqno in the chunk files fetched so far.
     pub fetched: u64,
-    /// Last seqno in the complete chunk files of the service.
+    /// Last seqno in the service's complete chunk files.
     pub total: u64,
 }
 
-/// Fetches all complete chunk files and the newest snapshot into the directories of `options`, from the nodes with these
-/// IDs. Files of an earlier attempt are kept. [`open_fetched`](crate::open_fetched) verifies them.
+/// Downloads all complete chunk files and the latest snapshot from `nodes` into the directories in `options`. Files
+/// from a previous attempt are reused. [`open_fetched`](crate::open_fetched) verifies the files afterwards.
 ///
-/// Memory holds one piece of a file and one entry at a time. `progress` is called after each file.
+/// Only one file part and one entry are held in memory at a time. `progress` is called after each file.
 ///
 /// # Errors
-/// No node has answered for a minute, or the files cannot be written.
+/// Fails if no node has responded for a minute, or if the files cannot be written.
 pub async fn fetch_ledger(
     options: &Options,
     transport: Arc<dyn Transport>,
@@ -240,7 +242,7 @@ pub async fn fetch_ledger(
         .max();
     let mut next = existing.unwrap_or_default() + 1;
     loop {
-        // More chunks may have been completed meanwhile.
+        // More chunks may have been completed during the download.
         let Overview { last, snapshot } = fetcher.source.overview().await?;
         if next > last {
             if let (Some(name), Some(snapshots)) = (snapshot, &options.snapshots) {
@@ -265,8 +267,8 @@ struct Fetcher<'a> {
 }
 
 impl Fetcher<'_> {
-    /// Fetches the chunk that begins with `start`, and returns its last seqno. If the copy of one node is malformed, that
-    /// of another one is fetched.
+    /// Fetches the chunk that starts at seqno `start`, and returns its last seqno. If one node's copy is malformed, the
+    /// chunk is fetched from another node.
     async fn chunk(&mut self, directory: &Path, start: u64) -> Result<u64> {
         let mut copies = self.source.len();
         loop {
@@ -306,9 +308,9 @@ impl Fetcher<'_> {
         }
     }
 
-    /// Fetches a snapshot file, unless it exists.
+    /// Fetches a snapshot file unless it already exists locally.
     async fn snapshot(&mut self, directory: &Path, name: &str) -> Result {
-        // The name comes from another node, and becomes that of a file.
+        // Parse the name before using it as a file name, because it comes from another node.
         let name: SnapshotName = name
             .parse()
             .map_err(|why| ReplicationError::ledger("snapshot", 0, why))?;
@@ -349,7 +351,8 @@ mod tests {
     use super::*;
     use crate::Sending;
 
-    /// Loses the first message to the node `here`, and all to others, which are gone.
+    /// A transport that drops the first message to the node `here`, and all messages to other nodes, as if they were
+    /// down.
     #[derive(Default)]
     struct Lossy(AtomicBool);
 

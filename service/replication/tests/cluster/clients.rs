@@ -1,4 +1,4 @@
-//! Clients that write, compare and swap, read and rekey, and record all responses.
+//! Simulated clients that write, compare-and-swap, read and rekey, and record every response.
 
 use std::{
     sync::{
@@ -28,11 +28,10 @@ use crate::{
     seeds::one_in,
 };
 
-/// Number of keys.
+/// Number of distinct keys that the clients use.
 pub(crate) const KEYS: u8 = 3;
 /// Maximum number of operations per client, which limits the cost of checking the history.
 const MAX_OPERATIONS: u64 = 150;
-/// Timeout of a request.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// Responses that the clients observed.
@@ -44,7 +43,7 @@ pub(crate) struct Observations {
     pub(crate) rekeys: u64,
 }
 
-/// Running clients.
+/// Handle to the running client tasks.
 pub(crate) struct Clients {
     observed: Arc<Mutex<Observations>>,
     end: Arc<AtomicU64>,
@@ -97,7 +96,7 @@ struct Client {
     random: Rng,
     observed: Arc<Mutex<Observations>>,
     clock: Arc<AtomicU64>,
-    /// Node that answered last.
+    /// The node that responded most recently.
     preferred: u64,
     next: Value,
 }
@@ -150,8 +149,8 @@ impl Client {
         true
     }
 
-    /// Reads as a decision does: from the state that the leader knows, which is confirmed afterwards. Requests wait for a leader,
-    /// so the first ones find a new leader that has just been elected.
+    /// Reads the way a governance decision does, by reading the leader's local state first and confirming leadership
+    /// afterwards. Requests wait for a leader, so the first requests reach a leader that has only just been elected.
     async fn decide(&self, replica: &Replica, key: u8) -> bool {
         let id = replica.group().node_id;
         let mut group = replica.watch_group();
@@ -171,7 +170,7 @@ impl Client {
         is_current
     }
 
-    /// Writes a new value, unconditionally or as a compare-and-swap of the locally known value.
+    /// Writes a new value, either unconditionally or as a compare-and-swap against the locally known value.
     async fn write(&mut self, replica: &Replica, key: u8, swaps: bool) -> bool {
         self.next += 10;
         let new = self.next;
@@ -201,7 +200,7 @@ impl Client {
                 self.observed.lock().unwrap().written.push((key, new, tx_id));
                 true
             }
-            // The transaction has had no effect.
+            // A conflicting transaction has no effect, so it is not recorded in the history.
             Ok(Err(SubmitError::Conflict { .. })) => true,
             _ => {
                 self.note(key, action, called, false);
@@ -226,7 +225,7 @@ impl Client {
     }
 }
 
-/// Returns the value of a register.
+/// Returns the value of register `key`.
 pub(crate) fn value(state: &State, key: u8) -> Option<Value> {
     state
         .get("test.values", &[key])

@@ -1,4 +1,4 @@
-//! Enables failpoints, each of which must be detected by one of the default seeds.
+//! Checks that each failpoint is detected by at least one of the default seeds.
 
 use replication::failpoints::Failpoint;
 
@@ -8,7 +8,7 @@ use crate::{
     simulation::simulate,
 };
 
-/// Failpoints that only a group of nodes can reveal.
+/// Failpoints that can only be detected with multiple nodes.
 const FAILPOINTS: [Failpoint; 17] = [
     Failpoint::UncommittedWritesIndexed,
     Failpoint::VotesAtOnce,
@@ -29,7 +29,7 @@ const FAILPOINTS: [Failpoint; 17] = [
     Failpoint::EarlierViewAccepted,
 ];
 
-/// Returns the first seed that detects a failpoint, where earlier ones are known not to.
+/// Returns the seed to start from for a failpoint, skipping seeds that are known not to detect it.
 fn first_seed(failpoint: Failpoint) -> u64 {
     match failpoint {
         Failpoint::VotesAtOnce => 5,

@@ -64,7 +64,7 @@ impl Invariants<'_> {
         })
     }
 
-    /// Checks that every node responds, if only with `NotLeader`.
+    /// Checks that every node responds to a submission, even if only with `NotLeader`.
     async fn check_alive(&self) -> Result<(), String> {
         for id in self.cluster.ids() {
             let node = self.cluster.node(id);
@@ -80,7 +80,7 @@ impl Invariants<'_> {
         Ok(())
     }
 
-    /// Retries until a leader commits a write; returns the seqno of its signature.
+    /// Retries until a leader commits a write, and returns the seqno of the signature that covers it.
     async fn write_last(&self) -> Result<u64, String> {
         let written = async {
             loop {
@@ -98,7 +98,7 @@ impl Invariants<'_> {
             .map_err(|_| "no leader commits writes".to_owned())
     }
 
-    /// Checks that acknowledged writes are committed at their seqno.
+    /// Checks that every acknowledged write is committed under its transaction ID.
     fn check_answers(&self, replica: &Replica) -> Result<(), String> {
         for (key, value, tx_id) in &self.observed.written {
             if replica.status(*tx_id) != Status::Committed {
@@ -149,7 +149,7 @@ fn ending(replica: &Replica) -> PendingTransaction {
     PendingTransaction::new(tx, [0; 32]).with_chunk_after()
 }
 
-/// Compares the ledger directories byte for byte; returns the number of files.
+/// Checks that all nodes' ledger directories are byte-identical, and returns the number of files.
 fn same_files(nodes: &[(u64, Node)]) -> Result<u64, String> {
     let mut first: Option<BTreeMap<String, Vec<u8>>> = None;
     for (id, node) in nodes {
@@ -173,13 +173,14 @@ fn same_files(nodes: &[(u64, Node)]) -> Result<u64, String> {
     Ok(first.map_or(0, |files| files.len() as u64))
 }
 
-/// Compares the snapshots that several nodes have; returns their number.
+/// Checks that snapshots held by more than one node are identical, and returns their number.
 fn same_snapshots(nodes: &[(u64, Node)]) -> Result<u64, String> {
     let mut known = BTreeMap::<String, (u64, Vec<u8>)>::new();
     let mut copies = 0;
     for (id, node) in nodes {
         let failures = node.replica.snapshot_status().failures;
-        // A leader that is deposed meanwhile cannot commit the evidence.
+        // A snapshot can legitimately fail, because a leader that is deposed while writing it cannot commit the
+        // evidence.
         let directory = Path::new(SNAPSHOTS);
         for name in node.disk.list(directory).map_err(|why| why.to_string())? {
             let bytes = node.disk.read(&directory.join(&name)).map_err(|why| why.to_string())?;
@@ -197,7 +198,7 @@ fn same_snapshots(nodes: &[(u64, Node)]) -> Result<u64, String> {
     Ok(copies)
 }
 
-/// Checks that all nodes return the same history of each key.
+/// Checks that all nodes return the same write history for each key.
 fn same_history(nodes: &[(u64, Node)]) -> Result<(), String> {
     let range = HistoryRange {
         from: 1,

@@ -1,12 +1,12 @@
 //! Linearizability checker for the history of client operations.
 //!
-//! Each key is an independent register, and a history is linearizable if that of each key is. The search is that of
-//! Wing and Gong with Lowe's optimisation, which visits each combination of completed operations and value once. It is
-//! independent of the ledger.
+//! Each key is an independent register, so a history is linearizable if each key's history is. The search uses Wing and
+//! Gong's algorithm with Lowe's optimisation, which visits each combination of completed operations and register value
+//! only once. The checker is independent of the ledger.
 
 use std::collections::{BTreeMap, HashSet};
 
-/// Value of a register. All written values are distinct.
+/// A register value. All written values are distinct.
 pub(crate) type Value = u64;
 
 /// Operation on a register.
@@ -14,21 +14,21 @@ pub(crate) type Value = u64;
 pub(crate) enum Action {
     Read(Option<Value>),
     Write(Value),
-    /// Compare and swap: expected value, new value.
+    /// A compare-and-swap, with the expected value and the new value.
     Swap(Option<Value>, Value),
 }
 
-/// An operation with its invocation and response, as distinct logical timestamps.
+/// An operation with the distinct logical timestamps of its invocation and response.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Operation {
     pub(crate) key: u8,
     pub(crate) action: Action,
     pub(crate) called: u64,
-    /// Time of the response. Without one, the operation may take effect at any later time, or never.
+    /// Time of the response. If there was no response, the operation may take effect at any later time, or never.
     pub(crate) answered: Option<u64>,
 }
 
-/// Checks that the history is linearizable. The error names the key.
+/// Checks that the history is linearizable. The error identifies the offending key.
 pub(crate) fn check(history: &[Operation]) -> Result<(), String> {
     let mut keys: BTreeMap<u8, Vec<Operation>> = BTreeMap::new();
     for operation in history {
@@ -43,7 +43,7 @@ pub(crate) fn check(history: &[Operation]) -> Result<(), String> {
     Ok(())
 }
 
-/// Removes operations without a response whose value was never read: they have no effect on the result.
+/// Removes operations that received no response and whose value was never read, because they cannot affect the result.
 fn relevant(mut operations: Vec<Operation>) -> Vec<Operation> {
     let seen: HashSet<Value> = operations
         .iter()
@@ -56,7 +56,7 @@ fn relevant(mut operations: Vec<Operation>) -> Vec<Operation> {
     operations
 }
 
-/// Returns the value that an action requires, if any.
+/// Returns the register value that an action requires, if any.
 fn required(action: Action) -> Option<Value> {
     match action {
         Action::Read(value) | Action::Swap(value, _) => value,
@@ -72,7 +72,7 @@ fn written(action: Action) -> Option<Value> {
     }
 }
 
-/// Applies an action to a register; `None` if it is not possible with this value.
+/// Applies an action to a register. Returns `None` if the action is impossible with the register's current `value`.
 fn apply(action: Action, value: Option<Value>) -> Option<Option<Value>> {
     match action {
         Action::Read(found) => (found == value).then_some(value),
@@ -81,14 +81,14 @@ fn apply(action: Action, value: Option<Value>) -> Option<Option<Value>> {
     }
 }
 
-/// Completed operations as a bit set.
+/// Bit set of the operations that have been linearized.
 type Done = [u64; 4];
 
 fn has(done: &Done, index: usize) -> bool {
     done[index / 64] >> (index % 64) & 1 == 1
 }
 
-/// Searches for a linearization. Operations must be sorted by invocation.
+/// Searches for a linearization. `operations` must be sorted by invocation time.
 fn is_linearizable(operations: &[Operation]) -> bool {
     assert!(
         operations.len() <= 256,
@@ -99,7 +99,7 @@ fn is_linearizable(operations: &[Operation]) -> bool {
     let mut waiting = vec![(Done::default(), None)];
     while let Some((done, value)) = waiting.pop() {
         let open = || operations.iter().enumerate().filter(|(index, _)| !has(&done, *index));
-        // An operation cannot precede one that was answered before its invocation.
+        // An operation cannot be ordered before another operation that completed before it was invoked.
         let Some(limit) = open().filter_map(|(_, operation)| operation.answered).min() else {
             return true;
         };
@@ -189,7 +189,7 @@ mod tests {
         let mut operations = Vec::new();
         for number in 0..80 {
             let at = number * 10 + 1;
-            // An acknowledged write, an unanswered one, and a read that overlaps both.
+            // Each round has an acknowledged write, a write without a response, and a read that overlaps both.
             operations.extend([
                 (Write(number), at, at + 3),
                 (Write(1000 + number), at + 1, 0),

@@ -1,17 +1,18 @@
-//! Simulation of three or five nodes in one process, on a network that drops, delays, duplicates and partitions.
+//! Simulates three or five nodes in one process, on a network that drops, delays and duplicates messages and suffers
+//! partitions.
 //!
-//! Nodes are partitioned, deposed, and replaced by new ones while clients write, compare and swap, and read. At the end
-//! the observations of the clients must be linearizable, acknowledged writes must still exist, and the ledgers of all
-//! nodes must be identical, byte for byte.
+//! Nodes are partitioned, deposed and replaced while clients write, compare-and-swap and read. At the end, the clients'
+//! history must be linearizable, all acknowledged writes must still exist, and all nodes' ledgers must be
+//! byte-identical.
 //!
 //! # Reproducibility
 //!
-//! All nodes, clients and messages share one thread and a simulated clock. The seed determines all operations, their
+//! All nodes, clients and messages share one thread and a simulated clock. The seed determines every operation, its
 //! timing, and the fate of each message. Keys, signatures and ciphertexts are random, but do not affect the course of a
 //! simulation. `simulations_are_reproducible_by_seed` checks this.
 //!
-//! `SEEDS=10000` runs this number of seeds, `SEED=17` runs a single one; `cargo xtask seeds --only cluster` does the
-//! former.
+//! Set `SEEDS=10000` to run that many seeds, as `cargo xtask seeds --only cluster` does, or `SEED=17` to run a single
+//! seed.
 
 #![expect(
     clippy::unwrap_used,
@@ -37,7 +38,7 @@ mod wire;
 use seeds::all;
 use simulation::simulate;
 
-/// Enough seeds to detect each failpoint.
+/// Number of seeds that is enough to detect every failpoint.
 const SEEDS: u64 = 200;
 
 #[test]

@@ -1,4 +1,4 @@
-//! Simulated network: messages and their responses can be delayed, lost or duplicated.
+//! A simulated network in which messages and responses can be delayed, lost or duplicated.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,8 +22,8 @@ use tokio::{
 
 use crate::{nodes::id_of, seeds::one_in, simulation::Summary, wire::Wire};
 
-/// Conditions of all links: one in `lost` messages is lost and one in `twice` is duplicated (0 for none), and each
-/// takes up to `delay` milliseconds.
+/// Conditions on all links. One in `lost` messages is lost and one in `twice` is duplicated (0 means never). Each
+/// message is delayed by up to `delay` milliseconds.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct LinkConditions {
     pub(crate) lost: u64,
@@ -31,7 +31,7 @@ pub(crate) struct LinkConditions {
     pub(crate) delay: u64,
 }
 
-/// The network, shared by all nodes.
+/// The simulated network that all nodes share.
 #[derive(Clone)]
 pub(crate) struct Network(Arc<Mutex<State>>);
 
@@ -40,12 +40,12 @@ struct State {
     begin: Instant,
     conditions: LinkConditions,
     nodes: BTreeMap<u64, Replica>,
-    /// Nodes that were removed.
+    /// Nodes that have been disconnected.
     gone: BTreeSet<u64>,
     /// Directed links that are cut.
     cuts: BTreeSet<(u64, u64)>,
     wire: Wire,
-    /// Hash over the fate of all messages.
+    /// Running hash of what happened to every message, used to check reproducibility.
     trace: u64,
     messages: u64,
     snapshots: u64,
@@ -54,7 +54,7 @@ struct State {
     events: String,
 }
 
-/// Delays of a message and its response, in milliseconds; `None` if lost.
+/// The delays of a message and its response, in milliseconds. `None` means that it is lost.
 struct Fate {
     there: Option<u64>,
     back: Option<u64>,
@@ -83,7 +83,7 @@ impl Network {
         self.0.lock().unwrap()
     }
 
-    /// Returns the network access of a node.
+    /// Returns the transport through which node `id` sends messages.
     pub(crate) fn of(&self, id: u64) -> Access {
         self.state().gone.remove(&id);
         Access {
@@ -92,7 +92,7 @@ impl Network {
         }
     }
 
-    /// Connects a node.
+    /// Registers `replica` to receive the messages for node `id`.
     pub(crate) fn connect(&self, id: u64, replica: Replica) {
         self.state().nodes.insert(id, replica);
     }
@@ -104,8 +104,8 @@ impl Network {
         state.gone.insert(id);
     }
 
-    /// Disconnects all nodes at the end of a simulation. They would keep each other in memory, since each refers to the
-    /// network.
+    /// Disconnects all nodes at the end of a simulation. Each node holds a reference to the network, so the reference
+    /// cycle would otherwise leak them.
     pub(crate) fn end(&self) {
         let nodes = std::mem::take(&mut self.state().nodes);
         drop(nodes);
@@ -115,7 +115,7 @@ impl Network {
         self.state().conditions = conditions;
     }
 
-    /// Cuts the link from one node to another, in this direction only.
+    /// Cuts the link from `from` to `to`, in that direction only.
     pub(crate) fn cut(&self, from: u64, to: u64) {
         self.state().cuts.insert((from, to));
     }
@@ -126,7 +126,7 @@ impl Network {
         self.state().cuts.clear();
     }
 
-    /// Removes and returns a batch that starts with seqno `next` and was sealed before `view`, if there is one.
+    /// Removes and returns a captured batch that starts at seqno `next` and was sealed before `view`, if there is one.
     pub(crate) fn take_late(&self, next: u64, view: u64) -> Option<Batch> {
         let mut state = self.state();
         let found = state.wire.take_late(next, view);
@@ -139,19 +139,18 @@ impl Network {
         self.state().wire.check()
     }
 
-    /// Records an event for the analysis of failures.
+    /// Records an event to help with debugging a failed simulation.
     pub(crate) fn event(&self, what: impl Display) {
         let mut state = self.state();
         let now = state.begin.elapsed().as_millis();
         state.events.push_str(&format!("{now}: {what}; "));
     }
 
-    /// Returns the recorded events.
     pub(crate) fn events(&self) -> String {
         self.state().events.clone()
     }
 
-    /// Adds the counters of the network to a summary.
+    /// Copies the network's counters into a summary.
     pub(crate) fn count(&self, done: &mut Summary) {
         let state = self.state();
         (done.trace, done.messages) = (state.trace, state.messages);
@@ -206,7 +205,7 @@ impl State {
     }
 }
 
-/// Network access of one node.
+/// One node's transport on the simulated network.
 #[derive(Clone)]
 pub(crate) struct Access {
     network: Network,
@@ -214,7 +213,7 @@ pub(crate) struct Access {
 }
 
 impl Access {
-    /// Delivers a message, whether or not the sender still waits for the response.
+    /// Delivers a message, whether or not the sender is still waiting for the response.
     fn carry(&self, to: u64, message: Bytes, answer: Option<oneshot::Sender<Result<Bytes, Unreachable>>>) {
         let network = self.network.clone();
         let from = self.id;
@@ -233,7 +232,7 @@ impl Access {
 }
 
 impl Transport for Access {
-    /// Sends a message, possibly twice. Without a response, the sender waits until its own timeout.
+    /// Sends a message, possibly twice. If no response arrives, the future never resolves and the sender must time out.
     fn send(&self, node: String, message: Bytes) -> Sending {
         let to = id_of(&node);
         let access = self.clone();

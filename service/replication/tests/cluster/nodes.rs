@@ -1,4 +1,4 @@
-//! The nodes of a simulated cluster: bootstrapping, replacing nodes, and changing the membership.
+//! Bootstrapping, node replacement and membership changes for a simulated cluster.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -38,27 +38,27 @@ use crate::{
 const DIRECTORY: &str = "/node";
 pub(crate) const LEDGER: &str = "/node/ledger";
 pub(crate) const SNAPSHOTS: &str = "/node/snapshots";
-/// Chunks and snapshots are due only where clients request it: the length of signatures varies, and simulations must be
-/// reproducible.
+/// Effectively unlimited, so that chunks and snapshots occur only when clients request them. Signature lengths vary, so
+/// a size threshold would make simulations irreproducible.
 const CHUNK: u64 = u64::MAX;
 const SNAPSHOT_TX_COUNT: u64 = u64::MAX;
-/// Upper bound for everything that must eventually happen.
+/// Timeout for anything that must eventually happen.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Encryption key of all nodes, public and private, because generating one takes longer than a simulation.
+/// The public and private encryption key that all nodes share, because generating a key takes longer than a simulation.
 static NODE_KEY: LazyLock<(String, String)> = LazyLock::new(|| {
     let (public, private) = wrap::generate_rsa_pair().unwrap();
     (public, private.to_string())
 });
 
-/// A node with its disk.
+/// A simulated node and its disk.
 #[derive(Clone)]
 pub(crate) struct Node {
     pub(crate) replica: Replica,
     pub(crate) disk: SimDisk,
 }
 
-/// The cluster, as all tasks see it. Clones share it.
+/// Handle to the simulated cluster. Clones refer to the same cluster.
 #[derive(Clone)]
 pub(crate) struct Cluster(Arc<Inner>);
 
@@ -66,21 +66,21 @@ struct Inner {
     keys: Keys,
     network: Network,
     nodes: Mutex<BTreeMap<u64, Node>>,
-    /// Either nothing or everything: the length of signatures varies.
+    /// Either zero or unlimited, because varying signature lengths would make any other limit irreproducible.
     max_log_bytes: u64,
 }
 
-/// Returns the node ID of a node. Its raft ID is the number.
+/// Returns the node ID for node number `id`. The number is also the node's Raft ID.
 pub(crate) fn name_of(id: u64) -> String {
     format!("{id:016x}{}", "0".repeat(48))
 }
 
-/// Returns the number of a node.
+/// Returns the node number for a node ID.
 pub(crate) fn id_of(name: &str) -> u64 {
     u64::from_str_radix(&name[..16], 16).unwrap()
 }
 
-/// Opens the secrets of rekeys as a real node does.
+/// Decrypts rekey secrets in the same way as a real node.
 struct Opener(String);
 
 impl SecretOpener for Opener {
@@ -93,7 +93,7 @@ impl SecretOpener for Opener {
     }
 }
 
-/// Records that the group has started again, as governance does.
+/// Records a group restart in the same way as the governance layer.
 struct Recorder;
 
 impl RestartRecorder for Recorder {
@@ -112,17 +112,17 @@ impl RestartRecorder for Recorder {
     }
 }
 
-/// What the disk of a node has at one time.
+/// A point-in-time copy of a node's disk and ledger secrets.
 pub(crate) struct DiskCopy {
     disk: SimDisk,
     secrets: LedgerSecrets,
 }
 
-/// The records of nodes in the ledger.
+/// Node records, as stored in the ledger.
 const TRUSTED: &str = r#"{"status":"Trusted"}"#;
 const RETIRED: &str = r#"{"status":"Retired"}"#;
 
-/// Writes the secret of a rekey for each trusted node, as governance does.
+/// Writes a rekey's secret for each trusted node, in the same way as the governance layer.
 pub(crate) fn send_to_nodes(tx: &mut Tx, secret: &AesKey) {
     let mut sent = serde_json::Map::new();
     let nodes = tx.entries(tables::NODES_INFO).into_iter();
@@ -139,7 +139,7 @@ pub(crate) fn send_to_nodes(tx: &mut Tx, secret: &AesKey) {
 }
 
 impl Cluster {
-    /// Bootstraps a cluster with one node, and adds two or four more.
+    /// Bootstraps a cluster with one node, and then adds two or four more.
     pub(crate) async fn bootstrap(keys: &Keys, random: &mut Rng, network: Network) -> Result<Self, String> {
         let mut keys = keys.copy();
         keys.snapshots = Some(SNAPSHOT_TX_COUNT);
@@ -165,7 +165,6 @@ impl Cluster {
         self.0.keys.service_certificate()
     }
 
-    /// Returns all existing nodes.
     pub(crate) fn nodes(&self) -> MutexGuard<'_, BTreeMap<u64, Node>> {
         self.0.nodes.lock().unwrap()
     }
@@ -178,7 +177,7 @@ impl Cluster {
         self.nodes()[&id].clone()
     }
 
-    /// Returns the node that considers itself the leader; of several, the one with the latest term.
+    /// Returns the node that considers itself the leader. If several do, returns the node with the latest term.
     pub(crate) fn leader(&self) -> Option<u64> {
         let nodes = self.nodes();
         let leaders = nodes
@@ -208,8 +207,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts a node on an empty disk. Some nodes fetch the ledger first; the others get it from the leader once they are
-    /// members.
+    /// Starts a node on an empty disk. At random, the node either fetches the ledger first or receives it from the
+    /// leader after becoming a member.
     async fn join(&self, id: u64, random: &mut Rng) -> Result<(), String> {
         let trusted = timeout(TIMEOUT, self.trust(id)).await;
         let secrets = trusted.map_err(|_| format!("node {id} is not trusted: {:?}", self.states()))?;
@@ -277,7 +276,8 @@ impl Cluster {
         Ok(replica)
     }
 
-    /// Trusts a node: from then on, each rekey includes the secret for it. Returns the secrets of all earlier ones.
+    /// Marks a node as trusted, so that every later rekey includes a secret for it. Returns the secrets of all previous
+    /// rekeys.
     async fn trust(&self, id: u64) -> LedgerSecrets {
         loop {
             if let Some(leader) = self.leader() {
@@ -298,14 +298,15 @@ impl Cluster {
         }
     }
 
-    /// Has the ledger name nodes as removed. They stay in the group.
+    /// Marks nodes as removed in the ledger. They remain members of the Raft group.
     pub(crate) async fn retire(&self, ids: &[u64]) -> Result<(), String> {
         let (replica, tx) = self.retiring(ids)?;
         let done = replica.submit(PendingTransaction::new(tx, [0; 32])).await;
         done.map(drop).map_err(|why| why.to_string())
     }
 
-    /// Has the ledger name nodes as removed, and begins a ledger secret that they do not get. They stay in the group.
+    /// Marks nodes as removed in the ledger, and rekeys to a secret that they do not receive. They remain members of
+    /// the Raft group.
     pub(crate) async fn leave_out(&self, ids: &[u64]) -> Result<(), String> {
         let (replica, mut tx) = self.retiring(ids)?;
         let secrets = replica.secrets();
@@ -320,7 +321,7 @@ impl Cluster {
             .map_err(|why| why.to_string())
     }
 
-    /// Returns the leader, and a transaction on its state that removes nodes.
+    /// Returns the leader, and a transaction on the leader's state that marks the nodes as removed.
     fn retiring(&self, ids: &[u64]) -> Result<(Replica, Tx), String> {
         let leader = self.leader().ok_or("there is no leader")?;
         let replica = self.node(leader).replica;
@@ -330,7 +331,7 @@ impl Cluster {
         Ok((replica, tx))
     }
 
-    /// Waits until a leader commits a transaction, and returns it.
+    /// Waits until a leader commits a transaction, and returns that leader's ID.
     pub(crate) async fn accepts(&self) -> Result<u64, String> {
         let accepted = async {
             loop {
@@ -350,12 +351,12 @@ impl Cluster {
             .map_err(|_| format!("no leader commits a transaction: {:?}", self.states()))
     }
 
-    /// Removes a node with its disk, and adds a new one.
+    /// Removes a node and its disk, and adds a new node in its place.
     pub(crate) async fn replace(&self, lost: u64, random: &mut Rng) -> Result<(), String> {
         self.all_return().await?;
         self.network().disconnect(lost);
         let gone = self.nodes().remove(&lost).unwrap();
-        // The node is killed, because without a quorum it cannot complete pending requests.
+        // Kill the node instead of stopping it, because it cannot complete pending requests without a quorum.
         let killed = timeout(TIMEOUT, gone.replica.raft().shutdown()).await;
         killed
             .map_err(|_| format!("node {lost} does not end"))?
@@ -369,7 +370,8 @@ impl Cluster {
         self.settle().await
     }
 
-    /// Waits until all nodes have what is committed. While a disk that was put back lacks transactions, no other one may be lost.
+    /// Waits until every node has rejoined and has all committed transactions. While a rolled-back disk is missing
+    /// transactions, no other disk may be lost.
     pub(crate) async fn all_return(&self) -> Result<(), String> {
         let committed = |node: &Node| node.replica.committed().state.tx_id().seqno;
         let last = self.nodes().values().map(committed).max();
@@ -387,7 +389,6 @@ impl Cluster {
             .map_err(|_| format!("a node does not return: {:?}", self.states()))
     }
 
-    /// Copies the disk of a node.
     pub(crate) fn copy_disk(&self, id: u64) -> DiskCopy {
         let Node { replica, disk } = self.node(id);
         let committed = replica.committed().state.tx_id().seqno;
@@ -397,7 +398,8 @@ impl Cluster {
         }
     }
 
-    /// Ends the processes of these nodes at the same moment. Returns their disks, after a power loss if there is a seed for it.
+    /// Kills the given nodes simultaneously and returns their disks. If `power_loss` holds a seed, the disks also
+    /// suffer a power loss.
     pub(crate) async fn end_processes(&self, ids: &[u64], power_loss: Option<u64>) -> Result<Vec<DiskCopy>, String> {
         let mut left = Vec::new();
         for id in ids {
@@ -419,7 +421,7 @@ impl Cluster {
         Ok(disks)
     }
 
-    /// Starts a node from its disk.
+    /// Restarts a node from the given disk.
     pub(crate) async fn start_again(&self, id: u64, copy: DiskCopy) -> Result<(), String> {
         let DiskCopy { disk, secrets } = copy;
         let options = self.0.keys.options(Arc::new(disk.clone()), DIRECTORY, CHUNK);
@@ -431,7 +433,7 @@ impl Cluster {
             .map(|_| ())
     }
 
-    /// Waits until the members of the group are exactly the existing nodes.
+    /// Waits until the group's members are exactly the existing nodes.
     async fn settle(&self) -> Result<(), String> {
         let wanted: BTreeSet<String> = self.ids().into_iter().map(name_of).collect();
         let settled = async {
@@ -475,7 +477,7 @@ impl Cluster {
         for name in wanted.difference(&known) {
             let _ = replica.add_learner(name).await;
         }
-        // Only the leader knows how many entries a member lacks.
+        // Only the leader knows how many entries each member is missing.
         let members = replica.group().members;
         let is_ready = |name| {
             members

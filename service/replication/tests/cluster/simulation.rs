@@ -1,4 +1,4 @@
-//! Simulation of a cluster: random faults of network and nodes while clients work.
+//! Cluster simulation that injects random network and node faults while clients run.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -19,12 +19,12 @@ use crate::{
     seeds::{are_selected, one_in},
 };
 
-/// Keys of the service, shared by all seeds, because generating them takes longer than a simulation.
+/// The service keys, which all seeds share because generating them takes longer than a simulation.
 pub(crate) static KEYS: LazyLock<Keys> = LazyLock::new(Keys::new);
 /// Maximum duration of a simulation, in simulated time.
 const LIMIT: Duration = Duration::from_secs(3600);
 
-/// Counters of the simulated events, which show that a test was effective.
+/// Counts of simulated events, which show that a test exercised what it was meant to.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Summary {
     pub(crate) answered: u64,
@@ -32,20 +32,20 @@ pub(crate) struct Summary {
     pub(crate) reads: u64,
     pub(crate) views: u64,
     pub(crate) replaced: u64,
-    /// Processes that ended and started again.
+    /// Number of processes that were killed and restarted.
     pub(crate) restarted: u64,
-    /// Disks that were put back to an earlier day.
+    /// Number of disks that were rolled back.
     pub(crate) put_back: u64,
     pub(crate) rekeys: u64,
     pub(crate) chunks: u64,
     pub(crate) messages: u64,
-    /// Raft snapshots that were sent.
+    /// Number of Raft snapshots sent.
     pub(crate) snapshots: u64,
-    /// Snapshots of the state that a node has copied from the leader, or fetched.
+    /// Number of state snapshots that nodes reproduced from the leader's evidence or fetched.
     pub(crate) copies: u64,
-    /// Requests for ledger files.
+    /// Number of ledger file requests.
     pub(crate) files: u64,
-    /// Batches that were submitted late.
+    /// Number of stale batches that were submitted late.
     pub(crate) late: u64,
     /// Hash over all network events.
     pub(crate) trace: u64,
@@ -71,7 +71,7 @@ impl std::ops::AddAssign for Summary {
     }
 }
 
-/// Runs the simulation of a seed.
+/// Runs the simulation for `seed`.
 pub(crate) fn simulate(seed: u64) -> Result<Summary, String> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
@@ -114,7 +114,7 @@ async fn work(random: &mut Rng, network: Network) -> Result<Summary, String> {
     Ok(done)
 }
 
-/// Injects a random fault for a random time.
+/// Injects a random fault for a random duration.
 async fn inject_fault(cluster: &Cluster, random: &mut Rng) -> Result<Summary, String> {
     let network = cluster.network();
     let conditions = LinkConditions {
@@ -133,10 +133,10 @@ async fn inject_fault(cluster: &Cluster, random: &mut Rng) -> Result<Summary, St
         6 => isolate(cluster, one, true, false),
         7 => {
             network.event(format!("{one} hands over to {any}"));
-            // It fails if it is not the leader, or if the other node does not answer.
+            // The handover fails if `one` is not the leader or the target node does not respond.
             let _ = cluster.node(one).replica.hand_over(&name_of(any)).await;
         }
-        // Only a node that votes stands for election.
+        // Only a node that is allowed to vote may start an election.
         4 if cluster.node(any).replica.returning().is_none() => {
             network.event(format!("{any} starts an election"));
             drop(cluster.node(any).replica.raft().trigger().elect().await);
@@ -158,7 +158,7 @@ async fn inject_fault(cluster: &Cluster, random: &mut Rng) -> Result<Summary, St
     Ok(done)
 }
 
-/// Ends the processes of one, some or all nodes, and starts them again. Returns their number.
+/// Kills and restarts one, some or all nodes. Returns the number of nodes restarted.
 async fn restart(cluster: &Cluster, random: &mut Rng) -> Result<u64, String> {
     let mut ids = cluster.ids();
     random.shuffle(&mut ids);
@@ -180,8 +180,8 @@ async fn restart(cluster: &Cluster, random: &mut Rng) -> Result<u64, String> {
     Ok(ids.len() as u64)
 }
 
-/// Puts the disk of a node back to an earlier time, while the others go on. Then the leader is lost, as soon as the node knows
-/// of it.
+/// Rolls back one node's disk while the other nodes keep running. The leader is then lost as soon as the rolled-back
+/// node has found it.
 async fn put_back(cluster: &Cluster, random: &mut Rng) -> Result<u64, String> {
     let network = cluster.network();
     network.heal();
@@ -196,7 +196,7 @@ async fn put_back(cluster: &Cluster, random: &mut Rng) -> Result<u64, String> {
     random.shuffle(&mut others);
     let node = others.remove(0);
     let earlier = cluster.copy_disk(node);
-    // What is written meanwhile is on as few nodes as possible.
+    // Isolate other nodes so that new writes reach as few nodes as possible.
     for late in others.iter().take(others.len().div_ceil(2)) {
         isolate(cluster, *late, true, true);
     }
@@ -215,7 +215,7 @@ async fn put_back(cluster: &Cluster, random: &mut Rng) -> Result<u64, String> {
     Ok(1)
 }
 
-/// Cuts all links to a node if it `is_deaf`, and all from it if it `is_dumb`.
+/// Cuts all links to node `id` if `is_deaf` is set, and all links from it if `is_dumb` is set.
 pub(crate) fn isolate(cluster: &Cluster, id: u64, is_deaf: bool, is_dumb: bool) {
     cluster
         .network()
@@ -230,8 +230,9 @@ pub(crate) fn isolate(cluster: &Cluster, id: u64, is_deaf: bool, is_dumb: bool) 
     }
 }
 
-/// Simulates commit threads that stall between sealing a batch and submitting it to raft, until their node is the
-/// leader again. The batch was sealed in an earlier view than the term that logs it, but its seqno still fits.
+/// Simulates commit threads that stall between sealing a batch and submitting it to Raft, until their node is the
+/// leader again. Such a batch was sealed in an older view than the term that logs it, but its seqno still continues the
+/// ledger.
 async fn submit_late_batches(cluster: Cluster) {
     loop {
         sleep(Duration::from_millis(10)).await;
@@ -249,7 +250,8 @@ async fn submit_late_batches(cluster: Cluster) {
     }
 }
 
-/// Its disk may be of the time before it had a vote, and lack what it has confirmed since.
+/// A restarted learner's disk may predate its promotion to voter, and so may lack entries that it has since
+/// acknowledged.
 #[tokio::test(start_paused = true)]
 async fn a_node_without_a_vote_that_has_started_again_asks_the_others_first() {
     let mut random = Rng::with_seed(0);
@@ -278,26 +280,29 @@ async fn a_node_without_a_vote_that_has_started_again_asks_the_others_first() {
     cluster.network().end();
 }
 
-/// Removed nodes get no further ledger secret, and stop without it. A group that still needed their votes would stand still for good.
+/// Removed nodes receive no further ledger secrets, and stop without them. A group that still needed their votes would
+/// be permanently unavailable.
 #[tokio::test(start_paused = true)]
 async fn a_group_restarts_while_most_of_its_voters_are_being_removed() {
     let mut leading = None;
     for seed in 0..8 {
         let leads = restart_while_removing_most(seed).await.unwrap();
         leading = leading.or(leads.then_some(seed));
-        // `cargo xtask seeds` tries all.
+        // `cargo xtask seeds` runs all seeds instead of stopping early.
         if leading.is_some() && !are_selected() {
             break;
         }
     }
     failpoints::enable(Failpoint::VotesOfRemovedKept);
-    // Without the bug it takes a few seconds. The nodes would go on for two minutes.
+    // Without the bug, the restart takes a few seconds. Use a short timeout, because the stuck nodes would keep trying
+    // for two minutes.
     let stuck = timeout(Duration::from_secs(20), restart_while_removing_most(leading.unwrap())).await;
     assert!(!matches!(stuck, Ok(Ok(_))), "the bug is not detected");
     failpoints::enable(None);
 }
 
-/// Restarts a group after all nodes but one were removed from the ledger. Returns whether that one leads then.
+/// Restarts a group after all nodes but one have been marked as removed in the ledger. Returns whether the remaining
+/// node becomes the leader.
 async fn restart_while_removing_most(seed: u64) -> Result<bool, String> {
     let mut random = Rng::with_seed(seed);
     let network = Network::new(random.fork());
@@ -315,7 +320,7 @@ async fn restart_while_removing_most(seed: u64) -> Result<bool, String> {
     leader.map(|leader| leader == left)
 }
 
-/// Returns a group of one voter and one node without a vote.
+/// Returns a cluster with one voter and one learner, and their IDs.
 async fn voter_with_copy() -> (Cluster, u64, u64) {
     let mut random = Rng::with_seed(0);
     let network = Network::new(random.fork());
@@ -334,7 +339,8 @@ async fn voter_with_copy() -> (Cluster, u64, u64) {
     (cluster, first, copy)
 }
 
-/// Otherwise answered transactions would be lost, and the copy would have to stop.
+/// If the voter resumed from its older disk, acknowledged transactions would be lost and the learner would have to
+/// stop.
 #[tokio::test(start_paused = true)]
 async fn a_voter_on_an_older_disk_does_not_go_on_beside_a_copy_that_has_more() {
     let (cluster, first, copy) = voter_with_copy().await;
@@ -357,11 +363,11 @@ async fn a_voter_on_an_older_disk_does_not_go_on_beside_a_copy_that_has_more() {
     cluster.network().end();
 }
 
-/// It has started again together with the other one, and learns from it that it has lost nothing.
+/// The learner restarted together with the voter, and learns from the voter that it has lost no entries.
 #[tokio::test(start_paused = true)]
 async fn a_copy_that_takes_over_records_no_restart_of_its_own() {
     let (cluster, first, copy) = voter_with_copy().await;
-    // The copy goes on from its disk alone, so it does not know whether that was put back.
+    // The learner resumes from its disk on its own, so it cannot know whether the disk was rolled back.
     let mut disks = cluster.end_processes(&[first, copy], None).await.unwrap();
     cluster.start_again(copy, disks.pop().unwrap()).await.unwrap();
     while cluster.node(copy).replica.returning().is_some() {

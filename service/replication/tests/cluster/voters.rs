@@ -1,4 +1,5 @@
-//! Who votes while nodes are removed, and hand-overs soon after a start. One event each.
+//! Tests of the voter set while nodes are being removed, and of handovers shortly after a restart. Each test covers one
+//! scenario.
 
 use std::time::Duration;
 
@@ -16,10 +17,11 @@ use crate::{
     simulation::{KEYS, isolate},
 };
 
-/// Maximum duration of an event, in simulated time.
+/// Maximum duration of a scenario, in simulated time.
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// Checks that an event does no harm in any variant, and that one of them reveals the bug that this is about.
+/// Checks that a scenario passes in every variant, and that at least one variant fails once the failpoint `bug` is
+/// enabled.
 async fn check<F: Future<Output = Result<(), String>>>(variants: &[u64], bug: Failpoint, run: impl Fn(u64) -> F) {
     let run = async |variant: u64| {
         let done = timeout(LIMIT, run(variant)).await;
@@ -35,7 +37,7 @@ async fn check<F: Future<Output = Result<(), String>>>(variants: &[u64], bug: Fa
         if let Err(why) = run(*variant).await {
             println!("{bug:?}: detected by variant {variant}: {why:.160}");
             is_revealed = true;
-            // The nodes of this one go on, and take time.
+            // Stop at the first detection, because the failed variant's nodes keep running and slow the test down.
             break;
         }
     }
@@ -43,7 +45,7 @@ async fn check<F: Future<Output = Result<(), String>>>(variants: &[u64], bug: Fa
     assert!(is_revealed, "{bug:?} is not detected");
 }
 
-/// Starts a cluster. Returns it with its leader and the other nodes.
+/// Starts a cluster, and returns it with the IDs of its leader and the other nodes.
 async fn start(seed: u64) -> (Cluster, u64, Vec<u64>) {
     let mut random = Rng::with_seed(seed);
     let network = Network::new(random.fork());
@@ -53,14 +55,15 @@ async fn start(seed: u64) -> (Cluster, u64, Vec<u64>) {
     (cluster, leader, others)
 }
 
-/// The nodes that name the voters do so while the removal is on its way, or know only the state before it.
+/// The caller that chooses the voters may do so while the removal is in flight, or based on the state from before the
+/// removal.
 #[tokio::test(start_paused = true)]
 async fn nodes_that_a_new_ledger_secret_leaves_out_get_no_vote() {
     let steps = [0, 1, 2, 3, 4, 6, 8, 12];
     check(&steps, Failpoint::VotersNotLocked, name_voters_during_a_removal).await;
 }
 
-/// Removes all nodes but the leader, and names them as voters after some steps of this thread.
+/// Removes all nodes except the leader, and concurrently tries to make them voters after yielding `steps` times.
 async fn name_voters_during_a_removal(steps: u64) -> Result<(), String> {
     let (cluster, leader, others) = start(0).await;
     let replica = cluster.node(leader).replica;
@@ -81,7 +84,7 @@ async fn name_voters_during_a_removal(steps: u64) -> Result<(), String> {
         .map_err(|why| format!("{named:?}, {why}"))
 }
 
-/// With the removed node, the others are just a majority.
+/// The reachable nodes form a majority only if the removed node is counted.
 #[tokio::test(start_paused = true)]
 async fn a_new_ledger_secret_for_fewer_nodes_waits_for_none_that_is_down() {
     let seeds = [0, 1, 2, 3];
@@ -100,14 +103,15 @@ async fn remove_while_others_are_down(seed: u64) -> Result<(), String> {
     left_out.and(accepted).map(drop)
 }
 
-/// Its successor asks it whether anything was lost, while it is silent for the others.
+/// The successor asks the outgoing leader whether any entries were lost, while that leader is already silent towards
+/// the other nodes.
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_hands_over_right_after_a_start_leaves_no_doubts() {
     let delays = [0, 20, 60, 120];
     check(&delays, Failpoint::SuccessorNotTold, hand_over_after_a_start).await;
 }
 
-/// Starts all nodes again, and has the leader hand over after some milliseconds.
+/// Restarts all nodes, and makes the leader hand over after `delay` milliseconds.
 async fn hand_over_after_a_start(delay: u64) -> Result<(), String> {
     let (cluster, ..) = start(0).await;
     let ids = cluster.ids();
@@ -132,7 +136,7 @@ async fn hand_over_after_a_start(delay: u64) -> Result<(), String> {
     }
 }
 
-/// Returns the transaction that has recorded the last restart.
+/// Returns the ID of the transaction that recorded the last restart.
 fn last_restart(cluster: &Cluster, node: u64) -> TxId {
     let committed = cluster.node(node).replica.committed();
     let record = committed.state.get("public:test.resumes", b"last");

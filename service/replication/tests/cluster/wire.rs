@@ -1,4 +1,4 @@
-//! Passive observer of the network: records every batch that a leader has sealed.
+//! A passive network observer that records every batch sealed by a leader.
 
 use std::collections::BTreeMap;
 
@@ -11,17 +11,18 @@ use replication::{inspect::batches_in, types::Batch};
 /// Size of the batch header: version, view and first seqno.
 const HEADER: usize = 17;
 
-/// Digest of each entry by transaction ID, which determines its IV.
+/// Records each entry's digest by transaction ID. The ID determines the IV, so two digests for one ID mean that an IV
+/// was reused.
 #[derive(Default)]
 pub(crate) struct Wire {
     entries: BTreeMap<TxId, Digest>,
-    /// Batches by first transaction; `None` once taken.
+    /// Observed batches, keyed by first transaction. `None` once a batch has been taken.
     batches: BTreeMap<TxId, Option<Batch>>,
     wrong: Option<String>,
 }
 
 impl Wire {
-    /// Records the entries of a message.
+    /// Records the ledger entries in a message.
     pub(crate) fn note(&mut self, message: &Bytes) {
         for batch in batches_in(message) {
             if let Err(why) = self.batch(&batch) {

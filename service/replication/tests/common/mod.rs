@@ -1,4 +1,5 @@
-//! A minimal service on any disk: genesis, public and private writes, restarts under new ledger secrets, rekeys.
+//! A minimal test service that runs on any disk. It supports genesis, public and private writes, rekeys, and restarts
+//! under new ledger secrets.
 
 #![allow(dead_code, reason = "each test uses its part")]
 
@@ -30,26 +31,26 @@ use replication::{
     open,
 };
 
-/// Persistent keys of a service. A real node seals and syncs ledger secrets before it uses them.
+/// A test service's persistent keys. A real node seals and syncs ledger secrets before using them.
 pub(crate) struct Keys {
     service_key: Vec<u8>,
     node_key: Vec<u8>,
     node_certificate: String,
     service_certificate: Certificate,
     pub(crate) secrets: LedgerSecrets,
-    /// Secret that was prepared for the next rekey.
+    /// The secret prepared for the next rekey.
     pub(crate) prepared_secret: Option<AesKey>,
-    /// Size of a segment of the raft log.
+    /// Size of each Raft log segment.
     pub(crate) segment_bytes: u64,
-    /// Minimum number of transactions between two snapshots; `None` disables them.
+    /// Minimum number of transactions between snapshots. `None` disables snapshots.
     pub(crate) snapshots: Option<u64>,
-    /// Number of snapshots that are kept; `None` keeps all.
+    /// Maximum number of snapshots to retain. `None` retains all snapshots.
     pub(crate) max_snapshots: Option<NonZeroUsize>,
-    /// Whether snapshots end with a receipt in COSE.
+    /// Whether snapshots end with a COSE receipt.
     pub(crate) cose_receipts: bool,
-    /// Where index files and snapshots are written.
+    /// Whether index files and snapshots are written on background threads or inline.
     pub(crate) background: Background,
-    /// Secret to use for the next start instead of a random one, to simulate cloned memory.
+    /// Secret to use at the next startup instead of a random secret, to simulate cloned memory.
     pub(crate) next_secret: Option<AesKey>,
 }
 
@@ -59,7 +60,7 @@ impl Keys {
             from: 1_700_000_000,
             days: 1000,
         };
-        // This curve is several times faster than that of a real service, and signatures dominate the run time.
+        // P-256 is several times faster than the curve that a real service uses, and signing dominates the run time.
         let service = SigningKey::generate(Curve::P256).unwrap();
         let node = SigningKey::generate(Curve::P256).unwrap();
         let certificate = issue::service_certificate(&service, "CCF Service", validity).unwrap();
@@ -117,7 +118,6 @@ impl Keys {
         SigningKey::from_pkcs8_der(&self.node_key).unwrap().public().id()
     }
 
-    /// Opens the ledger.
     pub(crate) fn open(
         &self,
         disk: Arc<dyn Disk>,
@@ -131,7 +131,7 @@ impl Keys {
         )
     }
 
-    /// Returns the options of a node with these keys.
+    /// Returns the ledger options for a node with these keys.
     pub(crate) fn options(&self, disk: Arc<dyn Disk>, directory: &str, chunk_size: u64) -> Options {
         Options {
             disk,
@@ -202,7 +202,7 @@ impl Keys {
         );
     }
 
-    /// Returns a rekey based on the committed state. Its secret is stored first.
+    /// Returns a rekey transaction based on the committed state. The new secret is stored first.
     pub(crate) fn rekey(&mut self, replica: &Replica) -> PendingTransaction {
         let known = replica.secrets();
         if self
@@ -221,7 +221,7 @@ impl Keys {
     }
 }
 
-/// Writes the record that leads from one ledger secret to the next.
+/// Writes the secret chain record that links one ledger secret to the next.
 pub(crate) fn put_record(tx: &mut Tx, previous: &Secret, next: &AesKey, next_version: Option<u64>) {
     let table = tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET;
     let stored = tx.written(table, &UNIT_KEY).map(|written| written.seqno);
@@ -234,7 +234,7 @@ pub(crate) fn put_record(tx: &mut Tx, previous: &Secret, next: &AesKey, next_ver
     tx.put(table, UNIT_KEY.to_vec(), record.to_json().unwrap());
 }
 
-/// Returns a transaction that writes `value` under `key`, to a public and a private map.
+/// Returns a transaction that writes `value` under `key` in both a public and a private map.
 pub(crate) fn write(state: State, key: &str, value: &[u8]) -> PendingTransaction {
     let mut tx = Tx::new(state);
     tx.put("public:test.values", key.to_owned(), value.to_vec());
@@ -242,7 +242,7 @@ pub(crate) fn write(state: State, key: &str, value: &[u8]) -> PendingTransaction
     PendingTransaction::new(tx, crypto::sha256(value))
 }
 
-/// Returns whether the state contains the write of [`write`] in `tx_id`.
+/// Returns whether `state` contains the values that a [`write`] transaction committed as `tx_id`.
 pub(crate) fn has(state: &State, key: &str, value: &[u8], tx_id: TxId) -> bool {
     let found = |map| {
         state
@@ -252,7 +252,7 @@ pub(crate) fn has(state: &State, key: &str, value: &[u8], tx_id: TxId) -> bool {
     found("public:test.values") && found("test.secrets")
 }
 
-/// Verifies the chunk files in a directory as a ledger of this service; returns the last signed seqno.
+/// Verifies the chunk files in `directory` against the service certificate, and returns the last signed seqno.
 pub(crate) fn verify(
     disk: &dyn Disk,
     directory: &str,

@@ -1,4 +1,5 @@
-//! Opening and recovering a service: the transactions that a node commits, without members and shares.
+//! The transactions that a node commits to open and recover a service, simplified to need no members or recovery
+//! shares.
 
 use std::sync::Arc;
 
@@ -26,16 +27,16 @@ fn text(json: &Value, member: &str) -> String {
     json[member].as_str().unwrap().to_owned()
 }
 
-/// A recovered ledger whose new service has not restored the private tables yet.
+/// A recovered ledger whose new service has not yet restored the private tables.
 pub(crate) struct Recovering {
     pub(crate) replica: Replica,
-    /// Last transaction of the earlier service.
+    /// The previous service's last transaction.
     pub(crate) last: TxId,
     pub(crate) discarded: Option<Discarded>,
 }
 
 impl Keys {
-    /// Returns the keys of another service on the same machine.
+    /// Returns fresh keys for a successor service with the same storage settings.
     pub(crate) fn successor(&self) -> Self {
         let segment_bytes = self.segment_bytes;
         let snapshots = self.snapshots;
@@ -53,7 +54,7 @@ impl Keys {
         json!({"cert": certificate, "status": status, "current_service_create_txid": created.to_string()}).to_string()
     }
 
-    /// Opens a new service: it endorses itself, and starts the chain of ledger secrets.
+    /// Opens a new service, which endorses its own identity and starts the ledger secret chain.
     pub(crate) async fn open_service(&self, replica: &Replica) -> TxId {
         let mut tx = Tx::new(replica.committed().state.clone());
         let created = TxId::new(2, 1);
@@ -83,7 +84,7 @@ impl Keys {
             .unwrap()
     }
 
-    /// Recovers the ledger in a directory up to the first transaction of the new service.
+    /// Recovers the ledger in `directory`, up to and including the new service's first transaction.
     pub(crate) async fn recover(
         &mut self,
         disk: Arc<dyn Disk>,
@@ -111,7 +112,8 @@ impl Keys {
         }
     }
 
-    /// Writes the first transaction of a recovery: another service, and no node but this one.
+    /// Writes a recovery's first transaction, which installs the new service identity and makes this node the only
+    /// node.
     fn create(&self, tx: &mut Tx, created: TxId) {
         for (node, _) in tx.entries(tables::NODES_INFO) {
             tx.remove(tables::NODES_INFO, node.clone());
@@ -132,7 +134,7 @@ impl Keys {
         );
     }
 
-    /// Restores the private tables with the latest ledger secret of the earlier service, and opens the new one.
+    /// Restores the private tables using the previous service's latest ledger secret, and opens the new service.
     pub(crate) async fn complete(&mut self, replica: &Replica, latest: &AesKey) -> Result<TxId, String> {
         let private = replica
             .read_private(latest.clone(), &|_| {})
@@ -160,7 +162,7 @@ impl Keys {
         replica.submit(transaction).await.map_err(|why| why.to_string())
     }
 
-    /// Endorses the identity that made the last endorsement.
+    /// Endorses the previous service identity, which is the identity that signed the last endorsement.
     fn endorse_earlier(&self, tx: &mut Tx, state: &State, created: TxId) {
         let table = tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT;
         let Some(link) = value(state, table) else { return };
@@ -188,12 +190,12 @@ impl Keys {
     }
 }
 
-/// Returns the ledger secret that recovery shares would give: the latest one of a service.
+/// Returns the latest ledger secret, which is the secret that the recovery shares would reconstruct.
 pub(crate) fn latest(secrets: &LedgerSecrets) -> AesKey {
     secrets.latest().map(Secret::key).unwrap().clone()
 }
 
-/// Returns the last record of the secret chain.
+/// Returns the last record in the ledger secret chain.
 pub(crate) fn last_record(state: &State) -> HistoricalSecret {
     let stored = state
         .get(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET, &UNIT_KEY)

@@ -16,8 +16,8 @@ use std::{
 use fastrand::Rng;
 use replication::failpoints::{self, Failpoint};
 
-/// Repetitions of a seed that was requested explicitly. The length of signatures varies by a byte or two, and openraft
-/// purges its log asynchronously, so the order of operations is not always the same.
+/// Number of times to repeat an explicitly requested seed. The order of operations can differ between runs, because
+/// signature lengths vary by a byte or two and openraft purges its log asynchronously.
 const REPETITIONS: u64 = 20;
 
 /// Returns `true` with a probability of 1 in `n`.
@@ -42,12 +42,13 @@ pub(crate) fn are_selected() -> bool {
     ["SEED", "SEEDS", "FROM"].into_iter().any(|name| number(name).is_some())
 }
 
-/// Returns the step size for a sample of the failpoints; 1 if seeds were selected explicitly.
+/// Returns the step size for sampling test cases such as failpoints. This is `many` by default, or 1 if seeds were
+/// selected explicitly.
 pub(crate) fn sample_step(many: usize) -> usize {
     if are_selected() { 1 } else { many }
 }
 
-/// Returns the seeds to run: `SEEDS` (default `usual`) seeds starting with `FROM` (default 0).
+/// Returns the seeds to run, which are `SEEDS` seeds (default `usual`) starting at `FROM` (default 0).
 fn range(usual: u64) -> Range<u64> {
     let first = number("FROM").unwrap_or(0);
     first..first + number("SEEDS").unwrap_or(usual)
@@ -60,8 +61,8 @@ fn number(name: &str) -> Option<u64> {
     })
 }
 
-/// Runs the default seeds `0..usual`, or those selected by `SEEDS`, `FROM` or `SEED`, and sums up the results. Panics
-/// with the smallest failing seed and the command that repeats it.
+/// Runs the default seeds `0..usual`, or the seeds selected by `SEEDS`, `FROM` or `SEED`, and sums the results. On
+/// failure, panics with the smallest failing seed and the command to reproduce it.
 pub(crate) fn all<T: Default + Send + std::ops::AddAssign>(
     test: &str,
     usual: u64,
@@ -91,13 +92,14 @@ pub(crate) fn all<T: Default + Send + std::ops::AddAssign>(
     sum
 }
 
-/// Returns the first seed that detects the failpoint, with its error; `None` if no seed does.
+/// Returns the first seed that detects the failpoint and its error, or `None` if no seed detects it.
 pub(crate) fn find_failing<T: Default + Send + std::ops::AddAssign>(
     failpoint: Option<Failpoint>,
     seeds: u64,
     run: impl Fn(u64) -> Result<T, String> + Sync,
 ) -> Option<(u64, String)> {
-    // Often the first one does, and others would run to their end beside it.
+    // Try seed 0 alone first. It often detects the failpoint, and seeds running in parallel would have to run to
+    // completion.
     let first = search(0..1, failpoint, &run).1;
     first.or_else(|| search(1..seeds, failpoint, &run).1)
 }
@@ -141,7 +143,7 @@ fn search<T: Default + Send + std::ops::AddAssign>(
     result.into_inner().unwrap()
 }
 
-/// Prints the progress of a long run periodically.
+/// Periodically prints the progress of a long run.
 fn report_progress(last_report: &Mutex<Instant>, seed: u64, seeds: &Range<u64>) {
     let mut last_report = last_report.lock().unwrap();
     if last_report.elapsed() >= PROGRESS {
@@ -150,7 +152,7 @@ fn report_progress(last_report: &Mutex<Instant>, seed: u64, seeds: &Range<u64>) 
     }
 }
 
-/// Converts an error to text.
+/// Converts an error to a string.
 pub(crate) fn text(why: impl Display) -> String {
     why.to_string()
 }

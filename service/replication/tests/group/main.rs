@@ -1,6 +1,6 @@
-//! The raft group: elections, membership, and messages between nodes in one process.
+//! Tests of the Raft group's elections, membership and messaging, with all nodes in one process.
 //!
-//! `SEEDS=10000` runs this number of simulations, `SEED=17` runs a single one.
+//! Set `SEEDS=10000` to run that many simulations, or `SEED=17` to run a single seed.
 
 #![expect(
     clippy::unwrap_used,

@@ -1,4 +1,5 @@
-//! One event each: loss of the leader, a returning node, a large transaction on a slow link, and leaving.
+//! Single-scenario tests: losing the leader, a returning node, a large transaction on a slow link, and leaving the
+//! group.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -29,10 +30,10 @@ async fn another_node_leads_within_seconds_after_the_leader_is_lost() {
     let last = put(&leader, "after").await.unwrap();
     assert!(has(&leader.committed().state, "before", b"value", written));
     assert_eq!(leader.group().leader, Some(next.clone()));
-    // The lost leader refuses transactions instead of letting them wait.
+    // The isolated leader rejects transactions instead of leaving them waiting.
     assert!(matches!(uncertain.await.unwrap(), Err(SubmitError::Unconfirmed)));
     assert!(matches!(put(&first, "lost").await, Err(SubmitError::NoQuorum)));
-    // It returns as a follower, and deposes nobody.
+    // The former leader rejoins as a follower, without deposing the new leader.
     let term = leader.group().term;
     service.board.heal();
     timeout(Duration::from_secs(5), first.wait_for_commit(last.seqno))
@@ -69,7 +70,7 @@ async fn nodes_notice_whom_they_do_not_hear() {
     service.board.isolate("a");
     let next = service.next_leader("a").await;
     sleep(Duration::from_secs(40)).await;
-    // The lost leader has never answered its successor.
+    // The isolated former leader has never responded to its successor.
     let members = service.node(&next).group().members;
     let silence = |name: &str| members[name].silence.map(|silence| silence.as_secs());
     let other = if next == "b" { "c" } else { "b" };
@@ -183,7 +184,8 @@ async fn a_later_leader_completes_a_change_of_the_voters() {
         let wanted = wanted.clone();
         async move { first.set_voters(&wanted).await }
     });
-    // The other nodes have the first entry of the change, and never get the second one.
+    // Isolate the leader once the other nodes have the first entry of the voter change, so that they never receive the
+    // second.
     while !service.node("b").group().is_changing {
         sleep(Duration::from_micros(100)).await;
     }

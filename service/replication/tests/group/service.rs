@@ -1,4 +1,4 @@
-//! A service of several nodes in one process, with connections that can be cut and slowed down.
+//! A multi-node service in one process, whose connections can be cut or slowed down.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,10 +23,10 @@ use tokio::{
 
 use crate::common::{Keys, write};
 
-/// Keys of the service, shared by all tests, because generating them takes longer than a simulation.
+/// The service keys, which all tests share because generating them takes longer than a simulation.
 static KEYS: LazyLock<Keys> = LazyLock::new(Keys::new);
 
-/// Connections between the nodes. Each message takes some milliseconds, and the time of its bytes.
+/// Simulated connections between the nodes. Each message is delayed by a few milliseconds plus its transfer time.
 #[derive(Clone)]
 pub(crate) struct Switchboard(Arc<Mutex<Connections>>);
 
@@ -35,13 +35,13 @@ pub(crate) struct Connections {
     nodes: BTreeMap<String, Replica>,
     /// Directed links that are cut.
     cuts: BTreeSet<(String, String)>,
-    /// Nodes that have ended, so that their machines refuse connections.
+    /// Nodes whose processes have exited, so that connections to them are refused.
     pub(crate) ended: BTreeSet<String>,
     /// Maximum delay of a message in milliseconds.
     pub(crate) delay: u64,
-    /// Bytes per millisecond; 0 for no limit.
+    /// Link speed in bytes per millisecond, or 0 for unlimited.
     pub(crate) speed: usize,
-    /// Size of the largest message.
+    /// Size of the largest message sent so far.
     pub(crate) largest: usize,
 }
 
@@ -64,12 +64,12 @@ impl Switchboard {
         self.0.lock().unwrap()
     }
 
-    /// Cuts the link from one node to another, in this direction only.
+    /// Cuts the link from `from` to `to`, in that direction only.
     pub(crate) fn cut(&self, from: &str, to: &str) {
         self.lock().cuts.insert((from.to_owned(), to.to_owned()));
     }
 
-    /// Cuts all links of a node.
+    /// Cuts all links to and from `node`.
     pub(crate) fn isolate(&self, node: &str) {
         for other in self.names().iter().filter(|other| *other != node) {
             self.cut(node, other);
@@ -95,7 +95,7 @@ impl Switchboard {
     }
 }
 
-/// The transport of one node.
+/// One node's transport through the switchboard.
 struct Line(Switchboard, String);
 
 impl Transport for Line {
@@ -127,14 +127,14 @@ impl Transport for Line {
     }
 }
 
-/// A service whose nodes share a clock.
+/// A test service whose nodes share a simulated clock.
 pub(crate) struct Service {
     pub(crate) board: Switchboard,
     secret: AesKey,
 }
 
 impl Service {
-    /// Creates a service with these voters.
+    /// Creates a service with `nodes` as its voters.
     pub(crate) async fn create(nodes: &[&str], random: Rng) -> Self {
         let service = Self {
             board: Switchboard::new(random),
@@ -152,7 +152,7 @@ impl Service {
         service
     }
 
-    /// Adds a node that does not vote.
+    /// Starts a node and adds it as a learner.
     pub(crate) async fn join(&self, name: &str, leader: &Replica) {
         self.start(name, Participation::Joins).await;
         leader.add_learner(name).await.unwrap();
@@ -174,7 +174,8 @@ impl Service {
         self.board.lock().nodes[name].clone()
     }
 
-    /// Returns the node that leads and accepts transactions; of several, the one with the latest term.
+    /// Returns the leader that is accepting transactions. If there are several, returns the leader with the latest
+    /// term.
     pub(crate) fn leader(&self) -> Option<String> {
         let nodes = self.board.lock().nodes.clone();
         let leaders = nodes
@@ -184,7 +185,7 @@ impl Service {
         leaders.max_by_key(|(group, _)| group.term).map(|(_, name)| name)
     }
 
-    /// Waits until a node other than `earlier` leads and accepts transactions.
+    /// Waits until a node other than `earlier` is the leader and accepts transactions.
     pub(crate) async fn next_leader(&self, earlier: &str) -> String {
         let found = async {
             loop {
@@ -198,7 +199,7 @@ impl Service {
     }
 }
 
-/// The nodes would keep each other in memory, since each refers to the switchboard.
+/// Breaks the reference cycle between the nodes and the switchboard, which would otherwise leak the nodes.
 impl Drop for Service {
     fn drop(&mut self) {
         let nodes = std::mem::take(&mut self.board.lock().nodes);
@@ -210,7 +211,7 @@ pub(crate) fn names(names: &[&str]) -> BTreeSet<String> {
     names.iter().map(|name| (*name).to_owned()).collect()
 }
 
-/// Writes a value.
+/// Commits a test value under `key`.
 pub(crate) async fn put(replica: &Replica, key: &str) -> Result<TxId, SubmitError> {
     replica
         .submit(write(replica.committed().state.clone(), key, b"value"))

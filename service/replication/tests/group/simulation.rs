@@ -1,4 +1,5 @@
-//! Five nodes on a network that fails in many ways: there is always a leader soon, and a healthy one stays.
+//! Simulates five nodes on an unreliable network. Checks that a leader is always elected promptly, and that a healthy
+//! leader is never deposed.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -20,11 +21,11 @@ const WITHOUT_LEADER: Duration = Duration::from_secs(5);
 /// Maximum duration of a simulation, in simulated time.
 const LIMIT: Duration = Duration::from_secs(3600);
 
-/// Counters of the simulated events.
+/// Counts of simulated events.
 #[derive(Debug, Default, Clone, Copy)]
 struct Summary {
     elections: u64,
-    /// Longest time without a leader in milliseconds, of all lost leaders.
+    /// Maximum time without a leader after any leader loss, in milliseconds.
     longest: u128,
     handed_over: u64,
     unchanged: u64,
@@ -107,7 +108,7 @@ struct Simulation {
 }
 
 impl Simulation {
-    /// Waits until all nodes follow the same leader and it commits a transaction; returns it.
+    /// Waits until all nodes follow the same leader and that leader commits a transaction. Returns the leader's name.
     async fn settle(&self) -> Result<String, String> {
         self.service.board.heal();
         let settled = async {
@@ -134,7 +135,7 @@ impl Simulation {
         sleep(Duration::from_millis(pause)).await;
     }
 
-    /// Up to two followers are away for a while. Nobody notices.
+    /// Isolates one or two followers for a while, and checks that the term does not change.
     async fn minority_returns(&mut self, leader: &str) -> Result<(), String> {
         let term = self.service.node(leader).group().term;
         let mut others: Vec<&str> = NODES.into_iter().filter(|name| *name != leader).collect();
@@ -154,7 +155,7 @@ impl Simulation {
         }
     }
 
-    /// The leader hears nobody, or is not heard, or both.
+    /// Cuts the leader's incoming links, its outgoing links, or both.
     async fn leader_is_lost(&mut self, leader: &str) -> Result<(), String> {
         let (is_deaf, is_dumb) = [(true, true), (true, false), (false, true)][self.random.usize(..3)];
         for other in NODES.into_iter().filter(|name| *name != leader) {
@@ -166,7 +167,7 @@ impl Simulation {
             }
         }
         let begin = Instant::now();
-        // Two nodes may stand at the same time, and the second one depose the first.
+        // Retry, because two nodes may start elections at the same time and the second may depose the first.
         let written = async {
             while put(&self.service.node(&self.service.next_leader(leader).await), "next")
                 .await
@@ -183,7 +184,7 @@ impl Simulation {
         Ok(())
     }
 
-    /// No node reaches another one.
+    /// Isolates every node, and checks that no node accepts transactions.
     async fn all_are_alone(&mut self) -> Result<(), String> {
         NODES.into_iter().for_each(|name| self.service.board.isolate(name));
         sleep(Duration::from_secs(2)).await;
@@ -206,7 +207,7 @@ impl Simulation {
         Ok(())
     }
 
-    /// A transaction takes several seconds on its way.
+    /// Commits a transaction that takes several seconds to transfer.
     async fn large_transaction(&mut self) -> Result<(), String> {
         let leader = self.settle().await?;
         let node = self.service.node(&leader);

@@ -1,4 +1,5 @@
-//! Crashes at every operation of two processes: one that creates a service, and one that restarts it.
+//! Injects a crash at every disk operation of two processes, the first of which creates a service and the second of
+//! which restarts it.
 
 use std::{collections::BTreeSet, sync::LazyLock};
 
@@ -11,13 +12,13 @@ use crate::{
     simulation::{Simulation, Summary, SyncFault},
 };
 
-/// Chunks end only where the script says, so that the operations are reproducible.
+/// Large enough that chunks end only where the script says, which keeps the disk operations reproducible.
 const CHUNK: u64 = 1 << 20;
-/// Random crash outcomes per operation.
+/// Number of random crash outcomes to test for each operation.
 const SURVIVALS: u64 = 3;
 
-/// Covers all activities of a process: batches of one and of several transactions, rekeys, completed chunks, and from
-/// the second chunk on the removal of raft log segments.
+/// A script that covers everything a process does: single- and multi-transaction batches, rekeys, chunk completion and,
+/// from the second chunk onwards, deletion of Raft log segments.
 pub(crate) const SCRIPT: [Step; 16] = [
     Step::Writes(1),
     Step::Writes(3),
@@ -37,15 +38,15 @@ pub(crate) const SCRIPT: [Step; 16] = [
     Step::Writes(1),
 ];
 
-/// A process before its first operation.
+/// The state of a simulation just before a process starts.
 pub(crate) struct Scenario {
     simulation: Simulation,
-    /// Its operations when nothing fails.
+    /// The disk operations that the process performs when nothing fails.
     pub(crate) trace: Vec<(&'static str, std::path::PathBuf)>,
 }
 
 impl Scenario {
-    /// Creates the scenario of a process after a number of earlier ones.
+    /// Creates the scenario for a process that starts after `processes` previous processes.
     fn new(processes: usize) -> Self {
         let mut simulation = Simulation::new(CHUNK, SyncFault::None);
         let mut trace = Vec::new();
@@ -66,24 +67,25 @@ impl Scenario {
         Self { simulation, trace }
     }
 
-    /// Returns a copy of the simulation up to this point.
+    /// Returns a copy of the simulation as it is just before the process starts.
     pub(crate) fn begin(&self) -> Simulation {
         self.simulation.copy()
     }
 }
 
-/// Creating and restarting a service.
+/// The two scenarios, which create and restart a service.
 pub(crate) static SCENARIOS: LazyLock<[Scenario; 2]> = LazyLock::new(|| [Scenario::new(0), Scenario::new(1)]);
 
-/// Distance between the operations of consecutive seeds, so that a few seeds cover the whole process.
+/// Distance between the crash points of consecutive seeds, so that even a few seeds are spread across the whole
+/// process.
 const STRIDE: u64 = 101;
 
-/// Returns the number of seeds that cover every operation once.
+/// Returns the total number of disk operations, which is the number of seeds needed to cover each operation once.
 pub(crate) fn operations() -> u64 {
     SCENARIOS.iter().map(|scenario| scenario.trace.len() as u64).sum()
 }
 
-/// Returns the scenario and the operation of a seed.
+/// Maps a seed to a scenario and the index of the operation at which to crash.
 pub(crate) fn crash_point_of(seed: u64) -> (&'static Scenario, u64) {
     let [creating, restarting] = &*SCENARIOS;
     let operation = seed * STRIDE % operations();
@@ -93,7 +95,7 @@ pub(crate) fn crash_point_of(seed: u64) -> (&'static Scenario, u64) {
     }
 }
 
-/// Crashes directly before an operation, then a few more times.
+/// Crashes just before the operation that `seed` selects, and then a few more times.
 pub(crate) fn crash_point(seed: u64, sync_fault: SyncFault) -> Result<Summary, String> {
     let (scenario, operation) = crash_point_of(seed);
     let simulation = scenario.begin();
@@ -109,7 +111,8 @@ pub(crate) fn crash_point(seed: u64, sync_fault: SyncFault) -> Result<Summary, S
         disk.fail_after(operation);
         let end = service.run_process(&disk, &SCRIPT, &mut nonces).await?;
         if end.finished {
-            // The length of signatures varies, so a segment can be full slightly later than in the recorded trace.
+            // The crash point was never reached. Signature lengths vary, so a segment can fill up slightly later than
+            // in the recorded trace.
             return Ok(sum);
         }
         for survival in 0..SURVIVALS {
@@ -141,7 +144,7 @@ pub(crate) fn crash_point(seed: u64, sync_fault: SyncFault) -> Result<Summary, S
     })
 }
 
-/// Checks the acknowledged transactions, then restarts with further crashes; the last restart must succeed.
+/// Checks the acknowledged transactions, and then restarts with further crashes. The last restart must succeed.
 async fn survive(mut simulation: Simulation, random: &mut Rng, nonces: &mut Nonces) -> Result<Summary, String> {
     simulation.service.check(&simulation.disk)?;
     for _ in 0..random.u64(..3) {
@@ -152,8 +155,8 @@ async fn survive(mut simulation: Simulation, random: &mut Rng, nonces: &mut Nonc
     simulation.end_with(nonces).await
 }
 
-/// Kills a process between a rename and the sync of its directory, continues with another process, and then loses
-/// power. Without further syncs, the rename could be lost although the second process relied on it.
+/// Kills a process between a rename and the directory sync, runs another process, and then cuts the power. Unless the
+/// second process syncs the directory, the rename could be lost although that process relied on it.
 pub(crate) fn killed_after_rename(seed: u64, sync_fault: SyncFault) -> Result<Summary, String> {
     let scenario = &SCENARIOS[(seed % 2) as usize];
     let is_name = |what: &str| what.starts_with("name of a ") && what != "name of a directory";

@@ -1,4 +1,4 @@
-//! Enables failpoints, and omits or delays syncs, each of which must be detected by one of the default seeds.
+//! Enables failpoints and omits or delays syncs, and checks that each fault is detected by one of the default seeds.
 
 use std::collections::BTreeSet;
 
@@ -11,10 +11,10 @@ use crate::{
     simulation::{SyncFault, random_simulation},
 };
 
-/// Number of default seeds without a fault.
+/// Default number of seeds to run when no fault is injected.
 pub(crate) const SEEDS: u64 = 800;
 
-/// Failpoints that a single node can reveal.
+/// Failpoints that can be detected with a single node.
 const FAILPOINTS: [Failpoint; 13] = [
     Failpoint::AcknowledgedBeforeDurable,
     Failpoint::ValidFrameTruncated,
@@ -31,7 +31,7 @@ const FAILPOINTS: [Failpoint; 13] = [
     Failpoint::FailedWriteIgnored,
 ];
 
-/// Syncs that must complete before the next operation, not only before the next response.
+/// Syncs that must complete before the next disk operation, not just before the next response.
 const ORDERED: [&str; 4] = [
     "entries and positions of a complete chunk",
     "new segment of the raft log",
@@ -39,7 +39,7 @@ const ORDERED: [&str; 4] = [
     "frame of the raft log",
 ];
 
-/// Runs several tests until one detects the fault, and prints the number of seeds it took.
+/// Runs each test in turn until one detects the fault, and prints how many seeds that took.
 fn look_for(what: &str, tests: [Search<'_>; 3], missed: &mut Vec<String>) {
     for (test, seeds, run) in tests {
         if let Some((seed, why)) = run(seeds) {
@@ -51,7 +51,7 @@ fn look_for(what: &str, tests: [Search<'_>; 3], missed: &mut Vec<String>) {
 }
 
 type Found = Option<(u64, String)>;
-/// Name of a test, number of seeds, and the search itself.
+/// A test's name, its number of seeds, and the function that searches those seeds.
 type Search<'a> = (&'a str, u64, &'a dyn Fn(u64) -> Found);
 
 #[test]
@@ -86,7 +86,7 @@ fn every_sync_is_necessary_and_in_order() {
         .into_iter()
         .map(|what| ("delayed", what, SyncFault::Delayed(what)));
     let mut missed = Vec::new();
-    // The others take thousands of seeds.
+    // By default, only test this sync, because the others need thousands of seeds to detect.
     let is_quick = |what: &str| what == "frame of the raft log";
     for (how, what, sync_fault) in omitted
         .chain(delayed)

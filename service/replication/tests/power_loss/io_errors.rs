@@ -1,4 +1,5 @@
-//! I/O errors: clients are notified, the process stops with the reason, and the next one loses nothing.
+//! Checks that after an I/O error, clients are notified, the process stops and reports the reason, and the next process
+//! has lost nothing.
 
 use disk::{DiskFault, SimDisk};
 use fastrand::Rng;
@@ -14,9 +15,9 @@ use crate::{
 
 const FAULTS: [DiskFault; 3] = [DiskFault::InputOutput, DiskFault::ShortWrite, DiskFault::NoSpace];
 
-/// Fails a single operation.
+/// Runs a process in which a single disk operation fails.
 pub(crate) fn failed_operation(seed: u64) -> Result<Summary, String> {
-    // Covers every operation with one fault, then with the next one.
+    // Successive passes over the operations rotate the fault, so that every operation is tried with every fault.
     let fault = FAULTS[((seed % operations() + seed / operations()) % 3) as usize];
     let (scenario, operation) = crash_point_of(seed);
     let named = |why: String| {
@@ -79,7 +80,7 @@ fn says_why(why: &str) -> bool {
         && why.contains(DIRECTORY)
 }
 
-/// On a full disk, a start may fail but must not cause damage.
+/// Checks that startup on a full disk causes no damage, although it may fail.
 fn start_without_space(service: &crate::service::Service, disk: &SimDisk) -> Result<(), String> {
     let full = disk.copy();
     if let Err(why) = service
@@ -97,10 +98,11 @@ fn start_without_space(service: &crate::service::Service, disk: &SimDisk) -> Res
     Ok(())
 }
 
-/// More than the reads of a start. A prime number, so that a few seeds cover the whole start.
+/// Exceeds the number of reads during startup. The value is prime so that even a few seeds are spread across the whole
+/// startup.
 const READS: u64 = 41;
 
-/// Fails a single read: a start reports it and succeeds the next time.
+/// Fails a single disk read. Startup must report the error and succeed on the next attempt.
 fn failed_reading(seed: u64) -> Result<Summary, String> {
     let simulation = SCENARIOS[1].begin();
     simulation.disk.fail_read_after(seed * 18 % READS);
@@ -150,7 +152,8 @@ fn an_io_error_at_any_read_is_recoverable() {
     );
 }
 
-/// The raft log is purged after the response was sent; an error there must be detected without further requests.
+/// The Raft log is purged after the response has been sent, so an error during the purge must be detected without any
+/// further requests.
 #[test]
 fn an_idle_process_stops_after_a_disk_error() {
     let scenario = &SCENARIOS[0];

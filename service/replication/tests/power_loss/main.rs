@@ -1,8 +1,8 @@
-//! Crash tests of the whole commit path on a simulated disk, which loses, tears and reorders unsynced writes and
-//! directory changes, at every operation.
+//! Crash tests for the whole commit path. They run on a simulated disk that can lose, tear and reorder unsynced writes
+//! and directory changes at any operation.
 //!
-//! Each test has a default number of seeds. `SEEDS=100000` overrides it, `FROM=5000` sets the first one, `SEED=17` runs
-//! a single one; `cargo xtask seeds` runs many for all tests.
+//! Each test has a default number of seeds. `SEEDS=100000` overrides that number, `FROM=5000` sets the first seed, and
+//! `SEED=17` runs a single seed. `cargo xtask seeds` runs many seeds for all tests.
 
 #![expect(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! Checks that no pair of key and IV is ever reused, whatever the host does with the disks.
+//! Checks that no key and IV pair is ever reused, whatever the host does with the disks.
 
 use std::{collections::BTreeMap, io::Cursor, path::Path, sync::Arc};
 
@@ -16,15 +16,15 @@ use crate::{
     service::{LEDGER, MAC_KEY, STATE},
 };
 
-/// Position of the IV in an entry, after header and tag.
+/// Position of the IV within a ledger entry, after the header and the tag.
 const IV: std::ops::Range<usize> = 24..36;
 
-/// Digest of each ciphertext by key and IV.
+/// The digest of each ciphertext, indexed by key and IV.
 #[derive(Clone, Default)]
 pub(crate) struct Nonces(BTreeMap<([u8; 32], Vec<u8>), crypto::Digest>);
 
 impl Nonces {
-    /// Records everything that a process has encrypted, durable or not.
+    /// Records everything that a process has encrypted, whether or not it is durable.
     pub(crate) fn note(&mut self, disk: &SimDisk, secrets: &LedgerSecrets) -> Result<(), String> {
         let disk = disk.copy();
         let directory = Path::new(LEDGER);
@@ -69,7 +69,7 @@ impl Nonces {
 
     fn entry(&mut self, bytes: &[u8], secrets: &LedgerSecrets) -> Result<(), String> {
         let decoded = entry::decode(bytes).map_err(text)?;
-        // Unacknowledged entries may use an unknown secret of another process.
+        // Unacknowledged entries may be encrypted with another process's secret, which is not known here.
         let Some(secret) = secrets.for_seqno(decoded.tx_id.seqno) else {
             return Ok(());
         };

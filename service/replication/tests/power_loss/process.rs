@@ -1,4 +1,4 @@
-//! A single process: it starts, runs a script, and ends, regularly or not.
+//! A single simulated process that starts, runs a script, and either stops cleanly or fails.
 
 use std::{
     future::{Future, poll_fn},
@@ -22,24 +22,24 @@ use crate::{
     service::{DIRECTORY, Service, value},
 };
 
-/// Upper bound for every response.
+/// Maximum time to wait for any response.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Step of a script.
+/// One step in a process's script.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// This number of writes in one batch.
+    /// Submits this many writes in one batch.
     Writes(u64),
-    /// A rekey in one batch with a number of writes before and after it.
+    /// Submits a rekey in one batch with the given numbers of writes before and after it.
     Rekey(u64, u64),
-    /// A write that ends its chunk.
+    /// Submits a write that ends its chunk.
     EndChunk,
-    /// The receipt of the last write.
+    /// Fetches the receipt for the last write.
     Receipt,
 }
 
 impl Step {
-    /// Returns random steps.
+    /// Returns `count` random steps.
     pub(crate) fn any(random: &mut Rng, count: u64) -> Vec<Self> {
         let one = |random: &mut Rng| match random.u64(..10) {
             0 => Self::EndChunk,
@@ -55,17 +55,17 @@ impl Step {
 /// How a process ended.
 #[derive(Debug)]
 pub(crate) struct End {
-    /// Whether it completed the script.
+    /// Whether the process completed its script.
     pub(crate) finished: bool,
-    /// Reason why it stopped by itself or failed to start.
+    /// The error, if the process stopped on its own or failed to start.
     pub(crate) stopped: Result<(), String>,
 }
 
 type Answer = Result<TxId, SubmitError>;
 
 impl Service {
-    /// Starts on a disk and runs until the end of the script or a disk error. Returns an error if an invariant is
-    /// violated.
+    /// Starts a process on `disk` and runs it until the script ends or a disk error occurs. Returns an error if an
+    /// invariant is violated.
     pub(crate) async fn run_process(
         &mut self,
         disk: &SimDisk,
@@ -137,7 +137,7 @@ impl Service {
             }
             Step::Receipt => {
                 if let Some(tx_id) = self.writes.values().max().copied() {
-                    // This reads from the disk, which may fail.
+                    // Fetching a receipt reads from the disk, which may fail.
                     self.receipts
                         .extend(replica.receipt(tx_id).ok().map(|receipt| (tx_id, receipt)));
                 }
@@ -176,7 +176,7 @@ impl Service {
         Ok(self.take(after, last)? && all)
     }
 
-    /// Records acknowledged writes; returns whether all were acknowledged.
+    /// Records the acknowledged writes, and returns whether all writes were acknowledged.
     fn take(&mut self, keys: &[String], answers: &[Answer]) -> Result<bool, String> {
         let mut all = true;
         for (key, answer) in keys.iter().zip(answers) {
@@ -192,8 +192,8 @@ impl Service {
     }
 }
 
-/// Returns whether an operation has failed without which no transaction can be acknowledged. Reads, index files and
-/// snapshots are not among these.
+/// Returns whether a disk operation that is required for acknowledging transactions has failed. Failed reads and
+/// failures on index files or snapshots do not count.
 pub(crate) fn must_stop(disk: &SimDisk) -> bool {
     let beside = |path: &Path| {
         ["/index", "/snapshots"]
@@ -210,7 +210,7 @@ pub(crate) fn has_failed(disk: &SimDisk) -> bool {
     !disk.failures().is_empty() || disk.exists("/".as_ref()).is_err()
 }
 
-/// Submits all transactions in one batch, by queueing them during an exclusive slot.
+/// Submits all transactions in one batch, by queueing them while holding an exclusive slot.
 async fn batch(replica: &Replica, transactions: Vec<PendingTransaction>) -> Result<Vec<Answer>, String> {
     let slot = with_timeout(replica.exclusive_slot(TIMEOUT)).await?;
     let mut waiting: Vec<Pin<Box<dyn Future<Output = Answer>>>> = Vec::new();
@@ -231,8 +231,8 @@ async fn batch(replica: &Replica, transactions: Vec<PendingTransaction>) -> Resu
     Ok(all)
 }
 
-/// Waits until background activity has ceased, as far as can be observed, so that a seed mostly repeats the same
-/// operations in the same order.
+/// Waits until observable background activity has stopped, so that a seed usually repeats the same disk operations in
+/// the same order.
 async fn settle(replica: &Replica, disk: &SimDisk) -> Result<(), String> {
     let mut quiet = 0;
     let mut operations = disk.operations();

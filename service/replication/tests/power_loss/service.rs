@@ -1,4 +1,4 @@
-//! Persistent state of a service, the knowledge of its clients, and checks of a disk against both.
+//! Models a service's persistent keys and what its clients have observed, and checks a disk against both.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,11 +21,11 @@ pub(crate) const LEDGER: &str = "/node/ledger";
 pub(crate) const STATE: &str = "/node/ledger.state";
 pub(crate) const MAC_KEY: [u8; 32] = [9; 32];
 
-/// A service with its clients.
+/// A test service and what its clients have observed.
 pub(crate) struct Service {
     pub(crate) keys: Keys,
     pub(crate) chunk_size: u64,
-    /// Keys of all submitted writes, acknowledged or not. The value is a function of the key.
+    /// Keys of all submitted writes, whether acknowledged or not. Each value is derived from its key.
     pub(crate) submitted: BTreeSet<String>,
     /// Acknowledged writes.
     pub(crate) writes: BTreeMap<String, TxId>,
@@ -35,13 +35,13 @@ pub(crate) struct Service {
     pub(crate) receipts: Vec<(TxId, Receipt)>,
     /// Last transaction seen by a reader.
     pub(crate) seen: TxId,
-    /// View of the last process that was the leader.
+    /// The view of the last process that became leader.
     pub(crate) view: u64,
-    /// Number of processes so far.
+    /// Number of processes started so far.
     pub(crate) processes: u64,
 }
 
-/// Returns the value for a key.
+/// Derives the test value for `key`.
 pub(crate) fn value(key: &str) -> Vec<u8> {
     let digest = crypto::sha256(key.as_bytes());
     let length = 30 + usize::from(digest[0]);
@@ -51,7 +51,7 @@ pub(crate) fn value(key: &str) -> Vec<u8> {
 }
 
 impl Service {
-    /// Creates a service before its genesis.
+    /// Creates a service that has not written its genesis transaction yet.
     pub(crate) fn new(keys: &Keys, chunk_size: u64) -> Self {
         Self {
             keys: keys.copy(),
@@ -66,7 +66,7 @@ impl Service {
         }
     }
 
-    /// Copies the service for an alternative continuation.
+    /// Copies the service so that the copy can continue differently.
     pub(crate) fn copy(&self) -> Self {
         Self {
             keys: self.keys.copy(),
@@ -82,7 +82,7 @@ impl Service {
         self.writes.len() + self.rekeys.len()
     }
 
-    /// Checks that a disk has all acknowledged writes, and no others than those submitted.
+    /// Checks that `disk` contains every acknowledged write, and no write that was never submitted.
     pub(crate) fn check(&self, disk: &SimDisk) -> Result<TxId, String> {
         let opened = self.keys.open(Arc::new(disk.clone()), DIRECTORY, self.chunk_size);
         let opened = opened.map_err(|why| format!("the start is refused: {why}"))?;
@@ -125,7 +125,7 @@ impl Service {
         Ok(())
     }
 
-    /// Checks that earlier receipts are still valid, and that the same ones are issued again.
+    /// Checks that previously issued receipts are still valid, and that the replica issues identical receipts again.
     pub(crate) fn check_receipts(&self, replica: &Replica, disk: &SimDisk) -> Result<(), String> {
         for (tx_id, given) in &self.receipts {
             let verified = receipt::verify(given, self.keys.service_certificate()).map_err(text)?;
@@ -142,7 +142,7 @@ impl Service {
         Ok(())
     }
 
-    /// Verifies the files as a ledger of this service, up to the last transaction.
+    /// Verifies the chunk files against the service certificate, up to the last transaction.
     pub(crate) fn verify(&self, disk: &SimDisk) -> Result<(), String> {
         let verified = verify(disk, LEDGER, self.keys.service_certificate(), &self.keys.secrets)?;
         if verified < self.seen.seqno {

@@ -1,4 +1,4 @@
-//! Simulation of a service: processes, power losses, and the checks after each.
+//! Simulates a service across processes and power losses, with checks after each.
 
 use std::{path::Path, sync::LazyLock};
 
@@ -13,10 +13,10 @@ use crate::{
     service::Service,
 };
 
-/// Keys of the service, shared by all seeds, because generating them takes longer than a simulation.
+/// The service keys, which all seeds share because generating them takes longer than a simulation.
 pub(crate) static KEYS: LazyLock<Keys> = LazyLock::new(Keys::new);
 
-/// Counters of the simulated events, which show that a test was effective.
+/// Counts of simulated events, which show that a test exercised what it was meant to.
 #[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct Summary {
     pub(crate) processes: u64,
@@ -40,9 +40,9 @@ impl std::ops::AddAssign for Summary {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum SyncFault {
     None,
-    /// This sync is sync_fault.
+    /// The sync with this label is skipped.
     Omitted(&'static str),
-    /// This sync takes effect after the next operation.
+    /// The sync with this label takes effect only after the next operation.
     Delayed(&'static str),
 }
 
@@ -66,7 +66,7 @@ pub(crate) fn new_disk(sync_fault: SyncFault) -> SimDisk {
     disk.restart()
 }
 
-/// A simulation: a disk, the service on it, and all ciphertexts so far.
+/// A simulated disk, the service that runs on it, and all ciphertexts produced so far.
 pub(crate) struct Simulation {
     pub(crate) disk: SimDisk,
     pub(crate) service: Service,
@@ -85,7 +85,7 @@ impl Simulation {
         }
     }
 
-    /// Copies the simulation with its ciphertexts.
+    /// Copies the simulation, including its recorded ciphertexts.
     pub(crate) fn copy(&self) -> Self {
         let disk = self.disk.copy();
         let service = self.service.copy();
@@ -97,7 +97,7 @@ impl Simulation {
         }
     }
 
-    /// Runs one process, then loses power or kills the process, and checks the acknowledged transactions.
+    /// Runs one process, ends it with a power loss or a kill, and checks the acknowledged transactions.
     pub(crate) async fn run_process(&mut self, script: &[Step], random: &mut Rng) -> Result<(), String> {
         let end = self.service.run_process(&self.disk, script, &mut self.nonces).await?;
         if !end.finished && !has_failed(&self.disk) {
@@ -111,7 +111,7 @@ impl Simulation {
         };
         self.crashes += 1;
         self.service.check(&self.disk)?;
-        // Everything that a restart continues with must be durable, also if that process loses power.
+        // Everything that a restarted process builds on must be durable, even if that process then loses power.
         if killed && one_in(random, 2) {
             self.service.run_process(&self.disk, &[], &mut self.nonces).await?;
             self.disk = self.disk.crash(random.u64(..));
@@ -120,7 +120,7 @@ impl Simulation {
         Ok(())
     }
 
-    /// Continues on a copy of the disk, as a malicious host could.
+    /// Continues the service on a copy of the disk, as a malicious host could.
     pub(crate) async fn fork(&mut self, random: &mut Rng) -> Result<(), String> {
         let disk = self.disk.copy();
         let mut service = self.service.copy();
@@ -131,12 +131,12 @@ impl Simulation {
         Ok(())
     }
 
-    /// Runs a last process on a working disk: it must be able to write, and the ledger must verify.
+    /// Runs a final process on a healthy disk. The process must be able to write, and the ledger must verify.
     pub(crate) async fn end(self) -> Result<Summary, String> {
         self.end_with(&mut Nonces::default()).await
     }
 
-    /// As [`Self::end`], and returns the ciphertexts.
+    /// Like [`Self::end`], but also stores the recorded ciphertexts in `nonces`.
     pub(crate) async fn end_with(mut self, nonces: &mut Nonces) -> Result<Summary, String> {
         let last = [
             Step::Writes(2),
@@ -162,7 +162,7 @@ impl Simulation {
     }
 }
 
-/// Runs a random simulation: the seed determines operations, crashes and surviving data.
+/// Runs a random simulation in which the seed determines the operations, the crashes and which data survives.
 pub(crate) fn random_simulation(seed: u64, sync_fault: SyncFault) -> Result<Summary, String> {
     let mut random = Rng::with_seed(seed);
     let mut simulation = Simulation::new(2_000 + random.u64(..12_000), sync_fault);

@@ -1,5 +1,5 @@
-//! Many writers on a stalled disk: requests over the queue limit fail immediately, the others commit once the disk
-//! recovers, and those of disconnected clients are dropped.
+//! Tests with many writers on a stalled disk. Requests over the queue limit fail immediately, queued requests commit
+//! once the disk recovers, and requests from disconnected clients are dropped.
 
 use std::{
     path::Path,
@@ -25,7 +25,7 @@ struct StallingDisk {
 
 #[derive(Default)]
 struct Gate {
-    /// Whether the gate is closed, and the number of syncs that wait.
+    /// Whether the gate is closed, and the number of blocked syncs.
     state: Mutex<(bool, usize)>,
     changed: Condvar,
 }
@@ -44,7 +44,7 @@ impl Gate {
         state.1 -= 1;
     }
 
-    /// Blocks until a sync waits.
+    /// Blocks until at least one sync is waiting at the gate.
     fn wait_for_sync(&self) {
         let state = self.state.lock().unwrap();
         let (_state, late) = self
@@ -218,7 +218,7 @@ async fn requests_over_the_queue_limit_fail_immediately_and_the_others_commit() 
     assert_eq!(written, MAX_WAITING);
     timeout(TIMEOUT, urgent).await.unwrap().unwrap().unwrap();
     timeout(TIMEOUT, holding).await.unwrap().unwrap().unwrap();
-    // Rejected transactions have had no effect, and there is capacity again.
+    // The rejected transactions had no effect, and the queue has capacity again.
     assert_eq!(replica.committed().state.len("public:test.values"), MAX_WAITING + 2);
     timeout(TIMEOUT, replica.submit(small_write(&replica, "again")))
         .await

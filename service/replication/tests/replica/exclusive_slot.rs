@@ -1,4 +1,4 @@
-//! Time limit of exclusive slots.
+//! Tests of the exclusive slot's time limit.
 
 use std::{path::Path, sync::Arc, time::Duration};
 
@@ -21,7 +21,7 @@ fn small_write(replica: &Replica, key: &str) -> PendingTransaction {
 #[tokio::test]
 async fn a_slot_lasts_for_the_requested_time() {
     let replica = service().await;
-    // Longer than the default slot of the product.
+    // Request a longer slot than the production default.
     let slot = replica.exclusive_slot(Duration::from_secs(30)).await.unwrap();
     let mine = small_write(&replica, "a");
     let other = tokio::spawn({
@@ -31,7 +31,7 @@ async fn a_slot_lasts_for_the_requested_time() {
     sleep(Duration::from_millis(1800)).await;
     assert!(!other.is_finished());
     let first = slot.submit(mine).await.unwrap();
-    // Its read set is still valid, because the first transaction wrote another key.
+    // The queued transaction's read set is still valid, because the slot's transaction wrote a different key.
     assert_eq!(
         other.await.unwrap().unwrap().seqno,
         first.seqno + 2,

@@ -1,4 +1,4 @@
-//! Pending requests when the ledger can no longer be written, and transactions over the size limit.
+//! Tests of pending requests when the ledger can no longer be written, and of transactions over the size limit.
 
 use std::{path::Path, sync::Arc, time::Duration};
 
@@ -67,7 +67,7 @@ async fn pending_requests_fail_when_the_disk_fails() {
     );
 }
 
-/// The reported reason does not depend on the scheduling of threads.
+/// The reported reason must not depend on thread scheduling.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failed_start_reports_the_write_error() {
     for operations in (0..40).cycle().take(160) {
@@ -84,7 +84,6 @@ async fn a_failed_start_reports_the_write_error() {
     }
 }
 
-/// An exclusive slot does not bypass the size limit.
 #[tokio::test]
 async fn the_size_limit_applies_in_an_exclusive_slot() {
     let (_disk, replica) = service().await;
@@ -128,7 +127,8 @@ async fn pending_requests_fail_when_applying_a_batch_panics() {
     assert!(why.contains("panic"), "{why}");
 }
 
-/// No acknowledged transaction depends on either: snapshots are retried, and historical queries fail with a reason.
+/// No acknowledged transaction depends on the snapshot thread or the index thread. After a panic, snapshots are retried
+/// and historical queries fail with a reason.
 #[tokio::test]
 async fn panics_in_background_threads_are_handled_like_errors() {
     let disk = PanickingDisk::new();
@@ -146,7 +146,7 @@ async fn panics_in_background_threads_are_handled_like_errors() {
     }
     replica.stop().await.unwrap();
 
-    // The first chunk file and its index file.
+    // This pattern matches the first chunk file and its index file.
     disk.panic_at(Some("1-"));
     let replica = keys.start(Arc::new(disk), "/node", 1 << 20).await.unwrap();
     let failed = async {

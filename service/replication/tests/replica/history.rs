@@ -1,4 +1,4 @@
-//! Long histories: paging and receipts.
+//! Tests of paging and receipts on long histories.
 
 use std::{path::Path, sync::Arc};
 
@@ -13,7 +13,7 @@ const CHUNK: u64 = 32 * 1024;
 const WRITES: u64 = 6_000;
 const AT_ONCE: u64 = 250;
 
-/// Writes one key many times, and another one occasionally; returns the transactions of the former.
+/// Writes key `p` many times and key `q` occasionally. Returns the IDs of the transactions that wrote `p`.
 async fn fill(replica: &Replica) -> Vec<TxId> {
     let mut written = Vec::new();
     for begin in (0..WRITES).step_by(AT_ONCE as usize) {
@@ -34,7 +34,7 @@ async fn fill(replica: &Replica) -> Vec<TxId> {
     written
 }
 
-/// Reads all writes of a key page by page.
+/// Reads all writes to `key`, page by page.
 fn paged(replica: &Replica, key: &str, limit: usize, order: ScanOrder) -> Vec<(u64, u64)> {
     let last = replica.committed().state.tx_id().seqno;
     let mut range = HistoryRange {
@@ -104,7 +104,7 @@ async fn d22_pages_and_receipts_of_a_long_history() {
     let indexed = disk.list(Path::new("/node/ledger.state/index")).unwrap();
     assert!(complete >= 10 && indexed.len() == complete, "{names:?}, {indexed:?}");
 
-    // The next start reads the whole ledger and writes the missing index files.
+    // The next startup reads the whole ledger and rewrites the missing index files.
     for name in indexed.iter().step_by(2) {
         disk.remove(&Path::new("/node/ledger.state/index").join(name)).unwrap();
     }
@@ -156,7 +156,7 @@ async fn a_damaged_chunk_is_reported_until_it_is_whole_again() {
     replica.stop().await.unwrap();
 }
 
-/// A page with large values is short, whatever the requested limit.
+/// A page of large values is cut short, regardless of the requested limit.
 #[tokio::test]
 async fn a_page_has_bounded_memory() {
     let disk = SimDisk::new();

@@ -1,4 +1,5 @@
-//! Nodes that join a service: they fetch the ledger of other nodes, verify it, and continue in their group.
+//! Tests of nodes that join a service by fetching the ledger from other nodes, verifying it, and continuing as group
+//! members.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -34,14 +35,14 @@ use crate::common::{Keys, put_record, write};
 const DIRECTORY: &str = "/node";
 const LEDGER: &str = "/node/ledger";
 const SNAPSHOTS: &str = "/node/snapshots";
-/// Small chunks, so that a few transactions complete one.
+/// A small chunk size, so that a few transactions complete a chunk.
 const CHUNK: u64 = 20_000;
 
-/// Connects the nodes of a test directly.
+/// A transport that connects the test's nodes directly.
 #[derive(Clone, Default)]
 struct Connections {
     nodes: Arc<Mutex<BTreeMap<String, Replica>>>,
-    /// Number of messages so far, and after how many of them all fail for a while.
+    /// Number of messages sent so far. Once it reaches `fails_at`, the next two messages fail.
     sent: Arc<AtomicU64>,
     fails_at: Arc<AtomicU64>,
 }
@@ -65,7 +66,7 @@ fn name(number: u64) -> String {
     format!("{number:016x}{}", "0".repeat(48))
 }
 
-/// Returns the configuration of a node that is patient, because the machine may be busy.
+/// Returns a node configuration with a long election timeout, because the test machine may be busy.
 fn node(number: u64, connections: &Connections, participation: Participation) -> GroupNode {
     let timing = Timing {
         patience: Duration::from_secs(10),
@@ -83,7 +84,7 @@ fn new_disk() -> SimDisk {
     disk
 }
 
-/// Opens the secrets of rekeys with the RSA key of a node.
+/// Decrypts rekey secrets with a node's RSA key.
 struct Opener {
     node: String,
     key: String,
@@ -112,7 +113,7 @@ impl Service {
         Self::start_with(Some(20)).await
     }
 
-    /// Starts a service that takes snapshots after this number of transactions.
+    /// Starts a service that takes a snapshot every `snapshots` transactions.
     async fn start_with(snapshots: Option<u64>) -> Self {
         let mut keys = Keys::new();
         (keys.snapshots, keys.background) = (snapshots, Background::Thread);
@@ -134,7 +135,7 @@ impl Service {
         };
         service.write(60).await;
         service.first.wait_for_snapshots().await;
-        // The evidence of the snapshot must be in a complete chunk.
+        // Write more, because the snapshot's evidence must be in a complete chunk.
         service.write(20).await;
         service
     }
@@ -197,7 +198,7 @@ impl Service {
         joined
     }
 
-    /// Waits until a node has all transactions. The evidence of a snapshot may still follow.
+    /// Waits until `joined` has all transactions. Snapshot evidence may still be committed afterwards.
     async fn wait_for(&self, joined: &Replica) {
         let equal = async {
             while joined.committed().root != self.first.committed().root {
@@ -208,7 +209,7 @@ impl Service {
     }
 }
 
-/// Returns the complete files in a directory with their content.
+/// Returns the names and contents of the `.committed` files in a directory.
 fn files(disk: &SimDisk, directory: &str) -> BTreeMap<String, Vec<u8>> {
     let names = disk
         .list(Path::new(directory))
@@ -245,7 +246,7 @@ async fn a_joining_node_starts_from_the_files_of_another_one() {
     );
     let joined = service.join(2, opened, None).await;
 
-    // It continues: as a voter, with the same chunk files and snapshots.
+    // The joined node continues as a voter, and writes the same chunk files and snapshots.
     service
         .first
         .set_voters(&BTreeSet::from([name(1), name(2)]))
@@ -267,7 +268,8 @@ async fn a_joining_node_starts_from_the_files_of_another_one() {
     assert_eq!(joined.snapshot_status().failures, 0);
 }
 
-/// Log entries for them are gone on the leader, which sends the name of its last chunk.
+/// The leader has purged the log entries for its complete chunks, so it sends a Raft snapshot that points to its last
+/// chunk.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_files_gets_them_once_it_is_a_member() {
     let service = Service::start().await;
@@ -288,7 +290,7 @@ async fn an_interrupted_transfer_continues() {
         .store(service.connections.sent.load(Relaxed) + 3, Relaxed);
     let progress = service.fetch(&disk, &[1]).await.unwrap();
     assert_eq!(progress.len(), total);
-    // Another attempt keeps the complete files.
+    // A second attempt reuses the files that are already complete.
     let start = |name: &String| name.parse::<ChunkName>().unwrap().start;
     let last = files(&disk, LEDGER).into_keys().max_by_key(start).unwrap();
     disk.remove(&Path::new(LEDGER).join(&last)).unwrap();
@@ -336,7 +338,7 @@ async fn a_late_node_never_applies_a_modified_chunk_file() {
     service.first.add_learner(&name(2)).await.unwrap();
     sleep(Duration::from_secs(2)).await;
     assert!(files(&disk, LEDGER).is_empty());
-    // With the right file it catches up.
+    // Once the file is restored, the node catches up.
     service
         .disk
         .open(&path)
@@ -351,7 +353,7 @@ async fn a_late_node_never_applies_a_modified_chunk_file() {
 async fn a_late_node_gets_a_modified_chunk_file_from_another_one() {
     let service = Service::start().await;
     let second = service.join(2, service.open(&new_disk()).unwrap(), None).await;
-    // The membership at the end of the last chunk names the second node.
+    // Write more, so that the membership at the end of the last chunk includes the second node.
     service.write(60).await;
     service.wait_for(&second).await;
     let first = files(&service.disk, LEDGER).into_keys().next().unwrap();
@@ -361,11 +363,11 @@ async fn a_late_node_gets_a_modified_chunk_file_from_another_one() {
     assert_ne!(files(&disk, LEDGER)[&first], files(&service.disk, LEDGER)[&first]);
 }
 
-/// A deposed leader has signed transactions that were never committed. The host of another node serves them as a chunk:
-/// they are authentic, but the leader knows another Merkle root.
+/// A deposed leader has signed transactions that were never committed, and another node's host serves them as a chunk.
+/// The transactions are authentic, but their Merkle root differs from the current leader's.
 #[tokio::test(flavor = "multi_thread")]
 async fn transactions_that_were_not_committed_stop_a_joining_node() {
-    // Evidence of snapshots would come between.
+    // Disable snapshots, because their evidence transactions would interleave with the test's transactions.
     let service = Service::start_with(None).await;
     let ending = |replica: &Replica, key| write(replica.committed().state.clone(), key, b"value").with_chunk_after();
     service
@@ -374,7 +376,7 @@ async fn transactions_that_were_not_committed_stop_a_joining_node() {
         .await
         .unwrap();
 
-    // A copy of the node orders another transaction, in its own view and under the same ledger secret.
+    // A clone of the node orders a different transaction, in its own view and under the same ledger secret.
     let copy = service.disk.copy();
     let opened = open(service.options(&copy), &service.secrets(), &[]).unwrap();
     failpoints::enable(Failpoint::LedgerSecretReused);
@@ -442,7 +444,7 @@ async fn directories_of_an_earlier_node_are_refused() {
     let joined = service.join(2, service.open(&disk).unwrap(), None).await;
     let before = joined.committed().root;
     service.write(1).await;
-    // Until then it may have no entry of the log.
+    // Wait for the write to replicate, because until then the joined node's Raft log may be empty.
     while joined.committed().root == before {
         sleep(Duration::from_millis(10)).await;
     }
@@ -451,7 +453,7 @@ async fn directories_of_an_earlier_node_are_refused() {
     assert!(matches!(why, ReplicationError::Occupied { .. }), "{why}");
 }
 
-/// Submits the change of the format level, if there is one.
+/// Submits a transaction that raises the format level if possible. Returns whether the level rose.
 async fn raise(service: &Service) -> bool {
     let mut tx = Tx::new(service.first.committed().state.clone());
     let rises = raise_format(&mut tx);
@@ -465,7 +467,7 @@ async fn raise(service: &Service) -> bool {
 
 async fn record(service: &Service, number: u64, json: &str) {
     let mut tx = Tx::new(service.first.committed().state.clone());
-    // The test has keys of one node only, and its record comes from the genesis.
+    // The test has keys for only one node, whose record was written at genesis.
     let genesis = tx
         .entries(tables::NODES_INFO)
         .into_iter()
@@ -481,7 +483,7 @@ async fn record(service: &Service, number: u64, json: &str) {
         .unwrap();
 }
 
-/// The first node is of the next release, and the others are of this one.
+/// The first node runs the next cgs version, and the other nodes run the current version.
 #[tokio::test]
 async fn a_new_format_waits_for_the_last_node_of_an_old_release() {
     failpoints::enable(Failpoint::NextRelease);
@@ -496,7 +498,7 @@ async fn a_new_format_waits_for_the_last_node_of_an_old_release() {
     assert!(raise(&service).await);
     failpoints::enable(None);
     assert_eq!(format_level(&service.first.committed().state), 2);
-    // A node that still follows stops, and the same release cannot join or start any more.
+    // An old node that is still following stops, and nodes running the old version can no longer join or start.
     let why = timeout(Duration::from_secs(20), old.stopped())
         .await
         .unwrap()
@@ -512,7 +514,7 @@ async fn a_new_format_waits_for_the_last_node_of_an_old_release() {
     );
 }
 
-/// Submits a rekey that sends the secret to one node.
+/// Submits a rekey whose secret is sent only to `node`.
 async fn rekey(service: &Service, node: &str, key: &str) -> u64 {
     let next = AesKey::generate().unwrap();
     let encrypted = STANDARD.encode(wrap::rsa_oaep_encrypt(key, next.as_bytes()).unwrap());
@@ -537,7 +539,7 @@ async fn a_trusted_node_follows_rekeys() {
         node: name(2),
         key: private.to_string(),
     });
-    // One is in the chunk files, one in the raft log, one comes later.
+    // One rekey is in the chunk files, one is in the Raft log, and one happens later.
     rekey(&service, &name(2), &public).await;
     service.write(60).await;
     let disk = new_disk();
@@ -565,7 +567,8 @@ async fn a_trusted_node_follows_rekeys() {
     assert_eq!(versions(&joined), versions(&service.first));
     assert_eq!(versions(&joined).last(), Some(&(last + 1)));
 
-    // A rekey for other nodes only stops it: it must not go on without the content.
+    // A rekey that omits the joined node stops it, because it must not continue without being able to decrypt the
+    // entries.
     rekey(&service, &name(3), &public).await;
     service.write(3).await;
     let why = timeout(Duration::from_secs(20), joined.stopped())

@@ -1,6 +1,7 @@
-//! One replica and its files: load, faults of disks and hosts, snapshots, recovery and joining nodes.
+//! Tests of a replica and its files, covering load, disk faults, malicious hosts, snapshots, recovery and joining
+//! nodes.
 //!
-//! One program, since each would be linked with all dependencies.
+//! The tests share one binary to avoid linking all dependencies several times.
 
 #![expect(clippy::unwrap_used, reason = "in a test a panic is the failure report")]
 

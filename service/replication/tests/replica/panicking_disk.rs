@@ -5,7 +5,7 @@ use std::{
 
 use disk::{Disk, DiskFile, Lock, Result, SimDisk};
 
-/// A disk that panics when a file whose path contains a given text is created or read.
+/// A disk that panics when creating or reading a file whose path contains a given substring.
 #[derive(Clone)]
 pub(crate) struct PanickingDisk {
     disk: SimDisk,
@@ -13,7 +13,7 @@ pub(crate) struct PanickingDisk {
 }
 
 impl PanickingDisk {
-    /// Creates a disk with the directory `/node`.
+    /// Creates a disk that contains the directory `/node`.
     pub(crate) fn new() -> Self {
         let disk = SimDisk::new();
         disk.create_dir(Path::new("/node")).unwrap();
@@ -23,7 +23,7 @@ impl PanickingDisk {
         }
     }
 
-    /// Sets the text, or `None` for no panics.
+    /// Sets the path substring that triggers a panic. `None` disables panics.
     pub(crate) fn panic_at(&self, text: Option<&'static str>) {
         *self.panics_at.lock().unwrap() = text;
     }

@@ -1,4 +1,4 @@
-//! Rekeys while the ledger is written: within a batch, under load, and never twice with the same secret.
+//! Tests of rekeys within a batch and under load, and that a ledger secret is never used twice.
 
 use std::{
     fs,
@@ -51,7 +51,7 @@ fn is_unknown_secret(why: &ReplicationError) -> bool {
     )
 }
 
-/// Returns all entries of the only chunk.
+/// Returns all entries in the ledger's only chunk.
 fn entries(disk: &SimDisk) -> Vec<Vec<u8>> {
     let name = ChunkName::open(1);
     let bytes = disk
@@ -63,7 +63,7 @@ fn entries(disk: &SimDisk) -> Vec<Vec<u8>> {
         .collect()
 }
 
-/// Submits transactions concurrently; they form one batch if they are queued during an exclusive slot.
+/// Submits transactions concurrently. They form a single batch if they are queued while an exclusive slot is held.
 async fn batch(
     replica: &Replica,
     slot: Option<ExclusiveSlot>,
@@ -76,7 +76,7 @@ async fn batch(
             tokio::spawn(async move { replica.submit(transaction).await })
         })
         .collect();
-    // All of them are queued after this.
+    // Yield so that all the spawned transactions are queued.
     tokio::task::yield_now().await;
     drop(slot);
     let mut outcomes = Vec::new();
@@ -125,7 +125,7 @@ async fn a_rekey_takes_effect_within_a_batch() {
             );
         }
     }
-    // Receipts before, at and after the rekey contain the commit evidence of their entries.
+    // Receipts for transactions before, at and after the rekey contain the correct commit evidence.
     for id in &at {
         let receipt = replica.receipt(*id).unwrap();
         let told = receipt.leaf_components.as_ref().unwrap().commit_evidence.clone();
@@ -140,7 +140,7 @@ async fn a_rekey_takes_effect_within_a_batch() {
     assert!(has(opened.state(), "a", b"1", at[0]) && has(opened.state(), "b", b"2", at[2]));
 }
 
-/// As in disaster recovery, where only the latest secret is given.
+/// Mirrors disaster recovery, where only the latest secret is available.
 #[tokio::test]
 async fn the_latest_secret_decrypts_every_private_entry() {
     let mut disk = new_disk();
@@ -215,7 +215,7 @@ async fn history_is_read_across_rekeys() {
     replica.stop().await.unwrap();
 }
 
-/// Of two rekeys based on the same state only one is ordered, even if both have the same secret.
+/// If two rekeys are based on the same state, only one is ordered, even if both use the same secret.
 #[tokio::test]
 async fn a_conflicting_rekey_has_no_effect() {
     let disk = new_disk();
@@ -248,7 +248,7 @@ async fn a_conflicting_rekey_has_no_effect() {
     );
 }
 
-/// An entry that a restart could not read is never ordered.
+/// The sequencer must never order an entry that a restarted node could not read.
 #[tokio::test]
 async fn an_invalid_rekey_record_is_rejected() {
     let disk = new_disk();
@@ -294,7 +294,7 @@ async fn an_invalid_rekey_record_is_rejected() {
     replica.stop().await.unwrap();
 }
 
-/// Crashes before, within and after the batch with the rekey.
+/// Injects crashes before, during and after the batch that contains the rekey.
 #[tokio::test]
 async fn a_prepared_secret_counts_only_if_its_rekey_is_durable() {
     let mut came_about = 0;
@@ -341,7 +341,8 @@ async fn a_prepared_secret_counts_only_if_its_rekey_is_durable() {
     assert!(came_about > 3 && did_not > 3, "{came_about} and {did_not}");
 }
 
-/// Copies of the disk from directly before and after a rekey continue on their own: rekey, restart, rekey.
+/// Disk copies taken just before and just after a rekey each continue independently with a rekey, a restart and another
+/// rekey.
 #[tokio::test]
 async fn no_two_processes_write_under_one_ledger_secret() {
     let root = tempfile::tempdir().unwrap();
@@ -376,7 +377,7 @@ async fn no_two_processes_write_under_one_ledger_secret() {
     assert_eq!((lives, used.len()), (15, 60));
 }
 
-/// Copies a directory to a sibling.
+/// Copies a directory to a sibling directory.
 fn copy(place: &Path, name: &str) -> PathBuf {
     let to = place.with_file_name(format!("{}-{name}", place.file_name().unwrap().to_str().unwrap()));
     copy_all(place, &to);
@@ -396,7 +397,7 @@ fn copy_all(from: &Path, to: &Path) {
     }
 }
 
-/// The host rolls back the ledger secrets: the error names the seqno of the missing one.
+/// Simulates the host rolling back the ledger secrets. The error reports the seqno of the missing secret.
 #[tokio::test]
 async fn ledger_secrets_of_another_backup_are_rejected() {
     let disk = new_disk();
@@ -431,7 +432,7 @@ async fn ledger_secrets_of_another_backup_are_rejected() {
     assert!(is_unknown_secret(&why), "the secret of the resume is missing: {why}");
 }
 
-/// Continuing under a used ledger secret would be fatal, because IVs would repeat.
+/// Reusing a ledger secret would be fatal, because IVs would repeat.
 #[tokio::test]
 async fn each_start_requires_a_new_ledger_secret() {
     let disk = new_disk();

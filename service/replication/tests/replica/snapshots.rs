@@ -1,4 +1,5 @@
-//! Snapshots: writing them, starting from them, and rejecting invalid ones by name.
+//! Tests of writing snapshots, starting from them, and rejecting invalid snapshots with an error that identifies the
+//! file.
 
 use std::{
     num::NonZeroUsize,
@@ -175,7 +176,7 @@ async fn d34_snapshots_are_written_automatically() {
     replica.stop().await.unwrap();
 }
 
-/// The host removes the end of the ledger but not the snapshot, which reveals the rollback.
+/// The host truncates the ledger but leaves the snapshot, which reveals the rollback.
 #[tokio::test]
 async fn a_newer_snapshot_reveals_a_ledger_rollback() {
     let (disk, mut keys) = new();
@@ -208,7 +209,7 @@ fn put(disk: &SimDisk, file: &Path, bytes: &[u8]) {
     disk.create_new(file).unwrap().append(bytes).unwrap();
 }
 
-/// Opens the ledger; returns its Merkle root and the seqno of the snapshot that was used.
+/// Opens the ledger, and returns its Merkle root and the seqno of the snapshot that was used.
 fn begun(keys: &Keys, disk: &SimDisk) -> Result<([u8; 32], Option<u64>), String> {
     let opened = keys
         .open(Arc::new(disk.clone()), DIRECTORY, CHUNK)
@@ -216,7 +217,7 @@ fn begun(keys: &Keys, disk: &SimDisk) -> Result<([u8; 32], Option<u64>), String>
     Ok((opened.committed().root, opened.snapshot().map(|name| name.seqno)))
 }
 
-/// Runs a process that writes a value a number of times, requests a snapshot, and writes once more.
+/// Runs a process that writes `value` `times` times, requests a snapshot, and writes once more.
 async fn go_on(keys: &mut Keys, disk: &SimDisk, value: &str, times: usize) {
     let replica = start(keys, disk).await;
     for _ in 0..times {
@@ -233,8 +234,8 @@ async fn go_on(keys: &mut Keys, disk: &SimDisk, value: &str, times: usize) {
     replica.stop().await.unwrap();
 }
 
-/// A copy continues on its own, and its snapshot is put into our directory. The copy is one of the disk, with its own
-/// ledger secret (`false`), or one of the memory, with ours.
+/// A clone of the node diverges, and its snapshot is placed in the original's directory. The clone is either a disk
+/// copy with its own ledger secret (`same_secret` is false) or a memory copy that shares the original's secret.
 #[tokio::test]
 async fn a_snapshot_of_a_fork_is_rejected_by_name() {
     for (same_secret, times) in [(false, 1), (true, 1), (true, 2)] {
@@ -301,7 +302,7 @@ async fn the_state_does_not_depend_on_the_snapshot_used() {
     assert!(begun(&keys, &disk).unwrap().1.is_some(), "snapshots are taken again");
 }
 
-/// The rekey precedes the snapshot, so only the record in its state leads to the secret.
+/// The rekey precedes the snapshot, so only the rekey record in the snapshot's state identifies the right secret.
 #[tokio::test]
 async fn a_snapshot_after_a_rekey_opens_with_the_prepared_secret_only() {
     let (disk, mut keys) = new();
@@ -349,7 +350,7 @@ impl Scene {
         }
     }
 
-    /// Requests a snapshot; returns the acknowledged transactions.
+    /// Requests a snapshot, and returns the acknowledged transactions.
     async fn ask(&self) -> Vec<(&'static str, TxId)> {
         let transaction = write(self.replica.committed().state.clone(), "asked", b"v").with_snapshot();
         let answered = self.replica.submit(transaction).await.ok();
@@ -359,8 +360,8 @@ impl Scene {
             .collect()
     }
 
-    /// Opens a surviving disk and checks the acknowledged transactions; returns the snapshot that was used, or the
-    /// error.
+    /// Opens the disk `left` after a crash, and checks the acknowledged transactions. Returns the seqno of the snapshot
+    /// that was used, or the error.
     fn check(&self, left: &SimDisk, answered: &[(&str, TxId)]) -> Result<Option<u64>, String> {
         let opened = self
             .keys
@@ -380,7 +381,7 @@ impl Scene {
     }
 }
 
-/// Returns the disk operations of a snapshot: the number of operations before each, and its description.
+/// Returns the index and description of each disk operation involved in writing a snapshot.
 async fn steps() -> Vec<(u64, String)> {
     let scene = Scene::new().await;
     let before = scene.disk.operations();
@@ -451,7 +452,7 @@ async fn disk_errors_while_writing_a_snapshot_do_not_stop_the_node() {
     }
 }
 
-/// Power losses at every operation of a snapshot, also with each of its syncs omitted.
+/// Injects a power loss at every operation of a snapshot, and repeats this with each of the snapshot's syncs omitted.
 #[tokio::test]
 async fn a_crash_while_writing_a_snapshot_never_corrupts_a_restart() {
     let steps = steps().await;

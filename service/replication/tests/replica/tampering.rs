@@ -1,4 +1,5 @@
-//! Modifications of files by the host while no process runs: they are rejected by name, without any change.
+//! Tests in which the host modifies files while the node is stopped. Startup must reject the files with an error that
+//! identifies them, and must not change anything.
 
 use std::{
     collections::BTreeMap,
@@ -26,7 +27,7 @@ use crate::common::{Keys, all_writes, has, write};
 
 const CHUNK: u64 = 8 * 1024;
 
-/// Content of all files and directories in a directory.
+/// The contents of every file and subdirectory in a directory.
 type Image = BTreeMap<PathBuf, Option<Vec<u8>>>;
 
 struct TestLedger {
@@ -46,7 +47,7 @@ impl TestLedger {
         self.root.path().join(name)
     }
 
-    /// Runs a process with a number of writes.
+    /// Runs a process that performs `writes` writes.
     async fn run(&mut self, writes: usize) -> Vec<(String, TxId)> {
         let directory = self.root.path().to_str().unwrap().to_owned();
         let replica = self.keys.start(Arc::new(RealDisk), &directory, CHUNK).await.unwrap();
@@ -69,7 +70,7 @@ impl TestLedger {
             .to_string()
     }
 
-    /// Returns the error of opening the ledger, and checks that no file was changed.
+    /// Returns the error from opening the ledger, and checks that no file was changed.
     fn open_error_without_changes(&self) -> String {
         let before = image(self.root.path());
         let why = self.open_error();
@@ -124,7 +125,7 @@ fn restore(image: &Image) {
     }
 }
 
-/// Without the raft log, the ledger looks complete up to the last chunk, but later acknowledged transactions are
+/// Without the Raft log, the ledger looks complete up to the last chunk, but later acknowledged transactions are
 /// missing.
 #[tokio::test]
 async fn a_missing_raft_log_is_rejected() {
@@ -137,7 +138,7 @@ async fn a_missing_raft_log_is_rejected() {
     let why = ledger.open_error_without_changes();
     assert!(why.contains("ledger.state/log") && why.contains("Raft log"), "{why}");
 
-    // The same without the checkpoint and without the open chunk.
+    // The ledger is still rejected after removing the checkpoint and the open chunk.
     fs::remove_file(ledger.path("ledger.state/covered")).unwrap();
     assert!(ledger.open_error_without_changes().contains("Raft log"));
     fs::remove_file(ledger.open_chunk()).unwrap();
@@ -147,12 +148,12 @@ async fn a_missing_raft_log_is_rejected() {
     fs::remove_dir_all(ledger.path("ledger.state/log")).unwrap();
     fs::create_dir(ledger.path("ledger.state/log")).unwrap();
     assert!(ledger.open_error_without_changes().contains("Raft log"));
-    // An incomplete segment does not count.
+    // An unfinished segment file does not count as a Raft log.
     fs::write(ledger.path("ledger.state/log/segment-0000000000000001.log.new"), b"").unwrap();
     assert!(ledger.open_error_without_changes().contains("Raft log"));
 }
 
-/// Transactions in complete chunk files are kept neither in memory nor in the raft log.
+/// Transactions in complete chunk files must not remain in memory or in the Raft log.
 #[tokio::test]
 async fn complete_chunks_are_purged_from_the_raft_log() {
     let mut ledger = TestLedger::new();
@@ -173,8 +174,9 @@ async fn complete_chunks_are_purged_from_the_raft_log() {
     assert!(kept < 2 * CHUNK, "{kept} bytes");
 }
 
-/// The last durable frame is modified. In the raft log alone this looks like a write interrupted by a crash, but the
-/// chunk files contain the acknowledged transactions. No file is changed, so the original byte can be restored.
+/// Modifies the last durable frame. Judging by the Raft log alone, this looks like a write interrupted by a crash, but
+/// the chunk files contain the acknowledged transactions. Opening changes no files, so the original byte can be
+/// restored.
 #[tokio::test]
 async fn a_modified_last_frame_is_rejected_without_changes() {
     let mut ledger = TestLedger::new();
@@ -199,7 +201,7 @@ async fn a_modified_last_frame_is_rejected_without_changes() {
     );
 }
 
-/// An older raft log next to newer chunk files must be rejected, because later transactions are missing in it.
+/// An older Raft log combined with newer chunk files must be rejected, because the log is missing later transactions.
 #[tokio::test]
 async fn a_rollback_of_the_raft_log_alone_is_rejected() {
     let mut ledger = TestLedger::new();
@@ -208,7 +210,8 @@ async fn a_rollback_of_the_raft_log_alone_is_rejected() {
     ledger.run(41).await;
     fs::remove_dir_all(ledger.path("ledger.state/log")).unwrap();
     restore(&yesterday);
-    // The open chunk is newer than this log; without it, so are the complete ones.
+    // The open chunk is newer than the restored log. After removing the open chunk, the complete chunks are still
+    // newer.
     ledger.open_error();
     fs::remove_file(ledger.open_chunk()).unwrap();
     let why = ledger.open_error();
@@ -239,7 +242,7 @@ async fn missing_and_foreign_chunks_are_rejected_by_name() {
     assert!(why.contains("chunk"), "{why}");
     fs::rename(last.with_extension("committed.ignored"), last).unwrap();
 
-    // Nodes never create a chunk with an end that is not committed.
+    // Nodes never create a chunk file whose name has an end seqno but no `.committed` suffix.
     fs::rename(last, last.with_extension("")).unwrap();
     let why = ledger.open_error_without_changes();
     assert!(
@@ -248,7 +251,8 @@ async fn missing_and_foreign_chunks_are_rejected_by_name() {
     );
 }
 
-/// Opening writes nothing, whether the crash occurred before or after the completion of a chunk; only starting does.
+/// Only starting a ledger writes to it. Opening writes nothing, whether the crash occurred before or after a chunk was
+/// completed.
 #[tokio::test]
 async fn opening_a_ledger_does_not_change_it() {
     let mut interrupted = 0;
@@ -314,7 +318,7 @@ async fn the_open_chunk_is_rebuilt_only_by_a_start() {
     );
 }
 
-/// Both entries are authentic and have the same length: only the Merkle tree determines their position.
+/// Both entries are authentic and have the same length, so only the Merkle tree can tell that they were swapped.
 #[tokio::test]
 async fn a_swapped_entry_is_detected_at_runtime() {
     let mut ledger = TestLedger::new();
@@ -361,7 +365,7 @@ async fn a_swapped_entry_is_detected_at_runtime() {
     replica.stop().await.unwrap();
 }
 
-/// A start that was killed may have created a directory without syncing its name; the next one must sync it.
+/// A killed process may have created a directory without syncing its parent, so the next startup must sync it.
 #[tokio::test]
 async fn existing_directories_become_durable() {
     for seed in 0..40 {
@@ -384,8 +388,8 @@ async fn existing_directories_become_durable() {
     }
 }
 
-/// The first start is killed, and the second one loses power after storing its first ledger secret. The raft log must
-/// exist then, because a ledger with secrets is never started without it.
+/// The first process is killed, and the second loses power after storing its first ledger secret. The Raft log must
+/// exist by then, because a ledger that has secrets never starts without its log.
 #[tokio::test]
 async fn a_raft_log_is_durable_before_the_first_secret() {
     for operations in 0..30 {

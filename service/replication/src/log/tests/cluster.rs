@@ -1,4 +1,4 @@
-//! A group of three nodes with real log files loses its leader.
+//! Tests leader loss in a three-node group that uses real log files.
 #![expect(clippy::result_large_err, reason = "the errors of a network are openraft's")]
 
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ use super::machine::Machine;
 use super::*;
 use crate::types::TypeConfig;
 
-/// All reachable nodes.
+/// An in-memory network of the nodes that are currently reachable.
 #[derive(Clone, Default)]
 struct Network(Arc<Mutex<BTreeMap<u64, Raft<TypeConfig>>>>);
 
@@ -104,8 +104,8 @@ fn batch(number: u64) -> Batch {
     Batch(Bytes::from(number.to_le_bytes().repeat(25)))
 }
 
-/// Retries until a leader acknowledges the write. A deposed leader that catches up from a snapshot never answers its
-/// pending clients, so each attempt has a timeout.
+/// Retries until a leader acknowledges the write. Each attempt has a timeout, because a deposed leader that catches up
+/// from a snapshot never responds to its pending clients.
 async fn write(nodes: &BTreeMap<u64, Node>, batch: Batch) {
     loop {
         for node in nodes.values() {

@@ -1,5 +1,5 @@
-//! Crash tests at every operation: acknowledged records survive, truncated ones do not come back, and each sync is
-//! necessary.
+//! Crash tests that interrupt every kind of log operation. They check that acknowledged records survive, truncated
+//! records do not reappear, and every sync is necessary.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use fastrand::Rng;
 
 use super::*;
 
-/// Content of a log as openraft sees it.
+/// A log's contents as seen by openraft.
 #[derive(Debug, Clone, PartialEq)]
 struct Seen {
     vote: Option<Vote>,
@@ -28,7 +28,7 @@ impl Seen {
         self.entries.last().map(|entry| entry.log_id).or(self.purged)
     }
 
-    /// Chooses a random operation of openraft, and returns it with the expected content.
+    /// Picks a random openraft operation, and returns it with the expected log contents afterwards.
     fn step(&self, random: &mut Rng) -> (Step, Self) {
         let mut after = self.clone();
         let term = self.last().map_or(1, |last| last.leader_id.term);
@@ -81,7 +81,7 @@ impl Step {
     }
 }
 
-/// Permitted content after a crash: before or after the interrupted operation.
+/// The acceptable log contents after a crash, which are the states before and after the interrupted operation.
 type Allowed = [Seen; 2];
 
 fn steps_until_failure(log: &mut SegmentLog, mut seen: Seen, random: &mut Rng) -> Allowed {
@@ -96,7 +96,8 @@ fn steps_until_failure(log: &mut SegmentLog, mut seen: Seen, random: &mut Rng) -
     [seen.clone(), seen]
 }
 
-/// Writes, crashes and reopens a log several times. Returns the purposes of all syncs, or the lost data as an error.
+/// Writes, crashes and reopens a log several times. Returns the labels of all syncs performed, or an error that
+/// describes the lost data.
 fn run(seed: u64, ignored: Option<&'static str>) -> Result<BTreeSet<&'static str>, String> {
     let mut random = Rng::with_seed(seed);
     let mut disk = SimDisk::new();
@@ -126,7 +127,7 @@ fn run(seed: u64, ignored: Option<&'static str>) -> Result<BTreeSet<&'static str
         } else if disk.exists(Path::new("/")).is_ok() {
             return Err(format!("seed {seed}: {}", opened.err().unwrap()));
         }
-        // The process is killed, or the machine loses power.
+        // Simulate either a killed process or a power loss.
         disk = if random.u64(..3) == 0 {
             disk.restart()
         } else {

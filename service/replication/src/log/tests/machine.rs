@@ -21,7 +21,7 @@ struct State {
 }
 
 impl Machine {
-    /// Returns the state machine of a restarted node: the content of its last snapshot.
+    /// Returns the state machine that a restarted node would have, restored from its last snapshot.
     pub(super) fn restored(&self) -> Self {
         let mut state = State::default();
         if let Some((meta, bytes)) = self.0.lock().unwrap().snapshot.clone() {

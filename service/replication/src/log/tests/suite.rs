@@ -1,4 +1,4 @@
-//! openraft's test suite for log storage, on real files that are reopened before every call.
+//! Runs openraft's log storage test suite on real files that are reopened before every call.
 
 use std::fmt::Debug;
 use std::ops::RangeBounds;

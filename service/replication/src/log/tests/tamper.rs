@@ -1,4 +1,4 @@
-//! Modifications of the files by the host.
+//! Tests in which the host tampers with the Raft log files.
 
 use std::path::PathBuf;
 
@@ -135,7 +135,7 @@ fn frames_inside_a_batch_do_not_hide_a_torn_frame() {
     let last = disk.list(Path::new("/log")).unwrap().len() as u64;
     let forged = disk.read(&path(last)).unwrap();
     let (mut log, _) = open(&disk, SEGMENT).unwrap();
-    // Earlier frames of the same log at every alignment, and one with another key.
+    // Fill the batch with older frames from the same log at every alignment, plus a frame under a different key.
     let mut content = Vec::new();
     for shift in 0..8 {
         content.extend(vec![0xaa; shift]);

@@ -1,4 +1,4 @@
-//! Ledgers that are damaged, incomplete, forged or of another service.
+//! Recovery tests with ledgers that are damaged, incomplete, forged or from another service.
 
 use std::{
     path::{Path, PathBuf},
@@ -38,7 +38,8 @@ fn error(keys: &Keys, disk: &Arc<SimDisk>, previous: Option<&Keys>) -> Replicati
         .unwrap_err()
 }
 
-/// Recovers a ledger completely, checks all writes up to its end, and returns that end.
+/// Runs a full recovery and checks all writes up to the recovered end. Returns the last recovered transaction and the
+/// discarded tail.
 async fn recovered(world: &World, disk: &Arc<SimDisk>) -> (TxId, Option<replication::Discarded>) {
     let mut next = world.keys.successor();
     let previous = world.keys.service_certificate();
@@ -59,7 +60,7 @@ async fn recovered(world: &World, disk: &Arc<SimDisk>) -> (TxId, Option<replicat
     (recovering.last, recovering.discarded)
 }
 
-/// Continues the ledger with the keys of another service, which the ledger does not name.
+/// Appends to the ledger using another service's keys, which the ledger does not trust.
 async fn forge(world: &World, disk: &Arc<SimDisk>, complete: bool) {
     let forger = world.keys.successor();
     let mut secrets = world.keys.secrets.clone();
@@ -100,7 +101,7 @@ async fn a_forged_continuation_is_dropped_or_refused() {
         }
         other => panic!("{other}"),
     }
-    // The remedies that the errors name.
+    // Apply the remedies that the error messages suggest.
     disk.rename(&path(forged), &path(ChunkName::open(forged.start)))
         .unwrap();
     assert!(
@@ -188,7 +189,7 @@ async fn a_missing_chunk_file_is_named() {
         missing.contains(&format!("expected ledger_{}…", last.start)),
         "{missing}"
     );
-    // Only the checkpoint of the lost node shows that the ledger was longer.
+    // Only the lost node's checkpoint shows that the ledger used to be longer.
     let missing = without(&[last.to_string(), ChunkName::open(last.end.unwrap() + 1).to_string()]);
     assert!(
         missing.contains(&format!("previously reached seqno {}", last.end.unwrap())),
@@ -221,7 +222,7 @@ async fn a_damaged_complete_chunk_stops_the_recovery() {
     }
 }
 
-/// Returns the last signature transaction in the first bytes of an open chunk file.
+/// Returns the seqno of the last signature transaction in a truncated open chunk file, or `before` if there is none.
 fn last_signature(file: &[u8], state: &State, before: u64) -> u64 {
     let mut rest = file.get(8..).unwrap_or_default();
     let mut last = before;
@@ -236,7 +237,7 @@ fn last_signature(file: &[u8], state: &State, before: u64) -> u64 {
     last
 }
 
-/// Without the raft log, the open chunk file is all that remains of the last transactions.
+/// Without the Raft log, the open chunk file is the only copy of the latest transactions.
 #[tokio::test]
 async fn a_torn_open_chunk_is_cut_at_the_last_signature() {
     let mut world = World::new().await;

@@ -1,4 +1,4 @@
-//! Receipts that clients kept from the earlier service, checked against a recovered ledger.
+//! Checks receipts that clients pinned from the previous service against a recovered ledger.
 
 use ledger::{
     continuity::{Continuity, ContinuityError},
@@ -21,7 +21,7 @@ async fn recovered(world: &World) -> (Keys, Replica) {
     (next, recovering.replica)
 }
 
-/// No ledger secret is needed, so members can check their pins before they submit a share.
+/// The proof needs no ledger secret, so members can check their pinned receipts before submitting a recovery share.
 #[tokio::test]
 async fn a_recovered_ledger_continues_every_kept_receipt() {
     let mut world = World::new().await;
@@ -53,7 +53,7 @@ async fn a_recovered_ledger_continues_every_kept_receipt() {
         Err(ContinuityError::Unproven(_))
     ));
 
-    // The last signature is covered by no other one.
+    // The last signature is a special case, because no later signature covers it.
     let mut tx = kv::Tx::new(replica.committed().state.clone());
     tx.put("public:test", "k", "v");
     let at = replica
@@ -68,7 +68,8 @@ async fn a_recovered_ledger_continues_every_kept_receipt() {
     replica.stop().await.unwrap();
 }
 
-/// Two copies of a node continue in the same view. One of them is recovered, and a client of the other one notices.
+/// Two clones of a node continue in the same view. One clone's ledger is recovered, and a client of the other clone
+/// detects the fork.
 #[tokio::test]
 async fn a_ledger_with_another_history_is_recognised() {
     let mut world = World::new().await;
@@ -100,7 +101,7 @@ async fn a_ledger_with_another_history_is_recognised() {
         .unwrap()
         .verify(&pin, next.service_certificate());
     assert!(matches!(forked, Err(ContinuityError::Forked { .. })), "{forked:?}");
-    // Another transaction has its seqno.
+    // A different transaction has taken the pinned transaction's seqno.
     let lost = replica.continuity(later_pin).unwrap_err();
     assert!(matches!(lost, QueryError::NotCommitted(Status::Invalid)), "{lost}");
     replica.stop().await.unwrap();

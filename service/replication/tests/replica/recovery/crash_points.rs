@@ -1,4 +1,5 @@
-//! Crashes at every operation of a recovery, after which another recovery succeeds and loses nothing.
+//! Injects a crash at each disk operation of a recovery, and checks that a second recovery succeeds without losing
+//! anything.
 
 use std::sync::Arc;
 
@@ -11,10 +12,11 @@ use crate::{
     recovery::world::{CHUNK, DIRECTORY, World},
 };
 
-/// Operations between two tested crash points. It is prime, so that other seeds cover others.
+/// Number of disk operations between tested crash points. The stride is prime so that different seeds cover different
+/// operations.
 const STRIDE: u64 = 7;
 
-/// Recovers the ledger and opens the new service; returns the last transaction if nothing failed.
+/// Recovers the ledger and opens the new service. Returns the last transaction if nothing failed.
 async fn run(world: &World, next: &mut Keys, disk: &SimDisk) -> Option<TxId> {
     let recovering = next
         .recover(Arc::new(disk.clone()), DIRECTORY, CHUNK, None)
@@ -29,10 +31,10 @@ async fn run(world: &World, next: &mut Keys, disk: &SimDisk) -> Option<TxId> {
     opened.filter(|_| stopped.is_ok())
 }
 
-/// Recovers a disk on which a recovery by `interrupted` was killed, and checks all writes.
+/// Recovers a disk on which a recovery using the `interrupted` keys was killed, and checks all writes.
 async fn survive(world: &World, interrupted: &Keys, disk: SimDisk, opened: Option<TxId>) -> Result<bool, String> {
     let disk: Arc<dyn Disk> = Arc::new(disk);
-    // The node had its keys, so that an ordinary start is possible if the service was open.
+    // The node still has its keys, so a normal startup works if the service was already open.
     let restarted = interrupted.open(disk.clone(), DIRECTORY, CHUNK);
     if let Ok(restarted) = &restarted {
         world.check(restarted.state());
@@ -45,7 +47,7 @@ async fn survive(world: &World, interrupted: &Keys, disk: SimDisk, opened: Optio
         ));
     }
     drop(restarted);
-    // Without keys.
+    // Recover again, this time without the node's keys.
     let mut last = world.keys.successor();
     let found = recover(last.options(disk.clone(), DIRECTORY, CHUNK), None).map_err(|why| why.to_string())?;
     if opened.is_some_and(|opened| found.last().seqno < opened.seqno) {

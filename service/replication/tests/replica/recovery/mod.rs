@@ -1,4 +1,4 @@
-//! Recovery of ledgers whose keys are lost: with all transactions, after any crash, and from damaged files.
+//! Tests of disaster recovery for ledgers whose keys are lost, covering intact ledgers, crashes and damaged files.
 
 mod bad_ledgers;
 mod continuity;
@@ -24,7 +24,7 @@ async fn a_recovered_service_has_all_tables_and_receipts() {
     let mut world = World::new().await;
     let kept = world.replica.receipt(world.writes[0].1).unwrap();
     let state = world.stop().await;
-    // Only the files of the ledger remain.
+    // Only the chunk files survive.
     let disk = world.ledger_files();
     let mut next = world.keys.successor();
     let recovering = next
@@ -46,7 +46,7 @@ async fn a_recovered_service_has_all_tables_and_receipts() {
             .all(|(name, _)| changed(name))
     );
 
-    // Before the private tables are back, nothing is decided on them.
+    // Transactions that use private tables are rejected until those tables are restored.
     let refused = replica.submit(write(recovered.clone(), "early", b"v")).await;
     assert!(matches!(refused, Err(SubmitError::PrivateMissing)), "{refused:?}");
     assert!(replica.receipt(world.writes[0].1).is_err());
@@ -121,7 +121,7 @@ async fn a_recovered_service_restarts_and_is_recovered_again() {
     assert!(previous.secrets.iter().map(Secret::version).count() > 9);
 }
 
-/// What only the raft log has was answered, and must not be lost if the disk survives.
+/// Transactions that exist only in the Raft log have been acknowledged, so they must not be lost if the disk survives.
 #[tokio::test]
 async fn the_raft_log_is_recovered_without_its_key() {
     let mut world = World::new().await;

@@ -1,4 +1,4 @@
-//! Snapshots of a service that is then recovered.
+//! Tests of how disaster recovery treats existing snapshots.
 
 use std::path::Path;
 
@@ -17,7 +17,7 @@ fn snapshots(disk: &SimDisk) -> Vec<String> {
     disk.list(Path::new(SNAPSHOTS)).unwrap()
 }
 
-/// Creates a service with a snapshot after the returned transaction.
+/// Creates a service, and returns it with the transaction after which a snapshot was taken.
 async fn world_with_snapshot() -> (World, TxId) {
     let mut world = World::new().await;
     world.stop().await;
@@ -79,7 +79,8 @@ async fn a_restart_begins_with_a_snapshot_of_an_earlier_identity() {
     replica.stop().await.unwrap();
 }
 
-/// A backup can have the newest snapshot but not the chunk with its evidence, which is still being written.
+/// A backup can contain the latest snapshot but not the chunk with its evidence, because that chunk is still being
+/// written.
 #[tokio::test]
 async fn a_snapshot_without_its_evidence_is_ignored_from_then_on() {
     let (world, at) = world_with_snapshot().await;
@@ -100,7 +101,7 @@ async fn a_snapshot_without_its_evidence_is_ignored_from_then_on() {
     assert!(snapshots(&disk).iter().any(|name| name.ends_with(".ignored")));
     assert!(next.open(disk, DIRECTORY, CHUNK).is_ok());
 
-    // Without the transactions of the snapshot, the ledger was rolled back.
+    // If the ledger also lacks the transactions that the snapshot covers, it has been rolled back.
     let chunk = older.list(Path::new(LEDGER)).unwrap().into_iter();
     let chunk = chunk
         .max_by_key(|name| name.parse::<ledger::chunk::ChunkName>().unwrap())

@@ -1,4 +1,4 @@
-//! A service with some history, whose keys are then lost.
+//! A test service with some history, whose keys are then lost.
 
 use std::{
     path::{Path, PathBuf},
@@ -20,11 +20,11 @@ pub(crate) struct World {
     pub(crate) disk: SimDisk,
     pub(crate) keys: Keys,
     pub(crate) replica: Replica,
-    /// Keys of committed writes. The value is the key.
+    /// The key and transaction ID of each committed write. Each value equals its key.
     pub(crate) writes: Vec<(String, TxId)>,
 }
 
-/// Creates a disk with the directory of a node.
+/// Creates a disk that contains a node's directory.
 pub(crate) fn new_disk() -> SimDisk {
     let disk = SimDisk::new();
     disk.create_dir(Path::new(DIRECTORY)).unwrap();
@@ -33,7 +33,8 @@ pub(crate) fn new_disk() -> SimDisk {
 }
 
 impl World {
-    /// Creates a service, opens it, and restarts it: several chunks, ledger secrets and views. The last chunk is open.
+    /// Creates, opens and restarts a service, so that it has several chunks, ledger secrets and views. The last chunk
+    /// is left open.
     pub(crate) async fn new() -> Self {
         let disk = new_disk();
         let mut keys = Keys::new();
@@ -85,14 +86,14 @@ impl World {
         self.replica.committed().state.clone()
     }
 
-    /// Checks that a state has all writes.
+    /// Checks that `state` contains every recorded write.
     pub(crate) fn check(&self, state: &State) {
         for (key, at) in &self.writes {
             assert!(has(state, key, key.as_bytes(), *at), "{key}, written by {at}, is lost");
         }
     }
 
-    /// Checks that a state has the writes up to `last`.
+    /// Checks that `state` contains every recorded write up to `last`.
     pub(crate) fn check_up_to(&self, state: &State, last: TxId) {
         for (key, at) in self.writes.iter().filter(|(_, at)| *at <= last) {
             assert!(has(state, key, key.as_bytes(), *at), "{key}, written by {at}, is lost");
@@ -108,7 +109,7 @@ impl World {
         Arc::new(self.disk.copy())
     }
 
-    /// Returns a new disk with copies of the chunk files only.
+    /// Returns a new disk that contains only copies of the chunk files.
     pub(crate) fn ledger_files(&self) -> Arc<SimDisk> {
         let disk = new_disk();
         disk.create_dir(Path::new(LEDGER)).unwrap();
