@@ -1,4 +1,5 @@
-//! Latency of calls: a trivial script, the shipped constitution, and starting and replacing a host.
+//! Benchmarks the latency of calling a trivial script, calling the built-in constitution, and starting and replacing a
+//! script host.
 
 #![allow(clippy::unwrap_used, reason = "a panic is the failure report")]
 
@@ -10,7 +11,7 @@ use std::{
 use sandbox::{Budget, Call, Context, DEFAULT_CONSTITUTION, Engine, Pool, PoolOptions, Tables};
 use serde_json::{Value, json};
 
-/// Tables with one active member.
+/// Mock tables that contain a single active member.
 struct OneMember(BTreeMap<Vec<u8>, Vec<u8>>);
 
 impl Tables for OneMember {

@@ -1,4 +1,4 @@
-//! Calls of scripts, and their results.
+//! Types for script calls and their results.
 
 use std::sync::Arc;
 
@@ -6,79 +6,79 @@ use serde::{Deserialize, Serialize};
 
 use crate::RuntimeLimits;
 
-/// A call of one function of one module. Nothing that earlier calls did is left.
+/// A call to one function of a JavaScript module. No state carries over from previous calls.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Call {
-    /// Name of the module in traces and error texts, such as `public:ccf.gov.constitution[0]`.
+    /// Module name shown in stack traces and error messages, such as `public:ccf.gov.constitution[0]`.
     pub module_name: String,
-    /// Source text of the ES module. Shared, since a constitution has more than 100 kB. A host has it from an earlier
-    /// message.
+    /// Source of the ES module. Reference-counted, because a constitution is larger than 100 kB. Not serialised with
+    /// the call, because the script host receives it in a preceding message.
     #[serde(skip)]
     pub module_text: Arc<str>,
     /// Name of the exported function to call.
     pub function: String,
-    /// Arguments, turned into JavaScript values as `JSON.parse` would.
+    /// Arguments, which are converted to JavaScript values as if by `JSON.parse`.
     pub arguments: Vec<serde_json::Value>,
-    /// Access to tables.
+    /// Determines which tables the script can read and write.
     pub context: Context,
-    /// The time that `Date` reports (D39): the signing time of the request, in milliseconds since 1970.
+    /// The time that `Date` reports (D39). This is the request's signing time, in milliseconds since the Unix epoch.
     pub created_at_ms: i64,
-    /// Seed of `Math.random` (D39).
+    /// Seed for `Math.random` (D39).
     pub seed: [u8; 32],
     /// Memory limits.
     pub limits: RuntimeLimits,
 }
 
-/// Access of a script to tables, as in CCF.
+/// The execution context of a script, which determines its table access as in CCF.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Context {
-    /// `validate`, `resolve` and ballots: read access to the governance and internal tables.
+    /// Used for `validate`, `resolve` and ballots. Allows reading the governance and internal tables.
     ReadOnly,
-    /// `apply`: also write access to the governance tables and the application's public tables.
+    /// Used for `apply`. Additionally allows writing the governance tables and the application's public tables.
     Apply,
 }
 
-/// The result of a call: returned value, writes and effects.
+/// The result of a script call: its return value, table writes and requested effects.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ScriptOutcome {
-    /// The returned value as converted by `JSON.stringify`; `undefined` is `Null`.
+    /// The return value, converted by `JSON.stringify`. `undefined` becomes `Null`.
     pub value: serde_json::Value,
     /// The last value written to each key, ordered by table and key. Empty for [`Context::ReadOnly`].
     pub writes: Vec<TableWrite>,
-    /// Effects for the service to carry out after the script, in order of request. Empty for [`Context::ReadOnly`].
+    /// Effects for the service to execute after the script finishes, in the order requested. Empty for
+    /// [`Context::ReadOnly`].
     pub effects: Vec<Effect>,
 }
 
-/// A write to one key.
+/// A script's write to a single key of a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TableWrite {
     /// Full name of the table, such as `public:ccf.gov.members.info`.
     pub table: String,
-    /// The key.
     pub key: Vec<u8>,
-    /// The new value; `None` removes the key.
+    /// The new value, or `None` to remove the key.
     pub value: Option<Vec<u8>>,
 }
 
-/// A request of `apply` for a certificate. Unlike an [`Effect`], it is served while the script runs, which can use the
-/// result.
+/// A certificate request made by the `apply` function. Unlike an [`Effect`], it is served while the script is running,
+/// so the script can use the certificate.
 ///
-/// Serial number and signature are random, so a repeated run gets a different certificate. An audit therefore takes the
-/// certificate from the ledger and checks it (D39).
+/// The serial number and signature are random, so re-running the script yields a different certificate. An audit
+/// therefore reads the certificate from the ledger and verifies it (D39).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CertificateRequest {
     /// A certificate for a node's key, issued by the service.
     Endorsed {
-        /// Certificate signing request, PEM.
+        /// PEM-encoded certificate signing request.
         request: String,
-        /// Start of validity, as given by the script.
+        /// Start of the validity period, as supplied by the script.
         valid_from: String,
         /// Validity in days.
         days: u32,
     },
-    /// A renewed certificate of the service, for the same key and subject.
+    /// A renewed service certificate with the same key and subject.
     Network {
-        /// Start of validity, as given by the script.
+        /// Start of the validity period, as supplied by the script.
         valid_from: String,
         /// Validity in days.
         days: u32,
@@ -86,7 +86,7 @@ pub enum CertificateRequest {
 }
 
 impl CertificateRequest {
-    /// Returns the number of bytes that come from the script.
+    /// Returns the size of the script-supplied data, in bytes.
     pub(crate) fn size(&self) -> usize {
         match self {
             Self::Endorsed {
@@ -97,18 +97,18 @@ impl CertificateRequest {
     }
 }
 
-/// An action of the service itself, requested in `apply` through a function of `ccf.node`.
+/// An operation that the `apply` function asks the service to perform, by calling a `ccf.node` function.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Effect {
     /// Open the service, or complete its recovery.
     TransitionServiceToOpen {
-        /// PEM certificate of the service before a recovery.
+        /// PEM-encoded service certificate from before the recovery, if any.
         previous: Option<String>,
-        /// PEM certificate of the service that is opened.
+        /// PEM-encoded certificate of the service being opened.
         next: String,
     },
-    /// Start a new ledger secret.
+    /// Rotate the ledger secret.
     RekeyLedger,
     /// Issue new recovery shares.
     RefreshRecoveryShares,
@@ -118,25 +118,23 @@ pub enum Effect {
     Snapshot,
     /// Replace all signing keys of a JWT issuer.
     SetJwtPublicSigningKeys {
-        /// The issuer.
         issuer: String,
-        /// A JWK set (RFC 7517 section 5), as given by the script.
+        /// A JWK set (RFC 7517 section 5), as supplied by the script.
         jwks: serde_json::Value,
     },
     /// Remove all signing keys of a JWT issuer.
     RemoveJwtPublicSigningKeys {
-        /// The issuer.
         issuer: String,
     },
     /// Delete all secrets that a member has stored for clean rooms.
     DeleteSecrets {
-        /// The member.
+        /// ID of the member whose secrets are deleted.
         member: String,
     },
 }
 
 impl Effect {
-    /// Returns the number of bytes that come from the script.
+    /// Returns the size of the script-supplied data, in bytes.
     pub(crate) fn size(&self) -> usize {
         match self {
             Self::TransitionServiceToOpen { previous, next } => previous.as_ref().map_or(0, String::len) + next.len(),

@@ -1,15 +1,15 @@
-//! The constitution of a service that is created without another one.
+//! The built-in constitution, which is used when a service is created without a custom one.
 
-/// Defines both the list of files and their concatenation, from one list of names.
+/// Defines both the list of constitution files and their concatenation from a single list of file names.
 macro_rules! constitution {
     ($($name:literal),* $(,)?) => {
-        /// The shipped constitution: one ES module without imports, the concatenation of
-        /// [`DEFAULT_CONSTITUTION_FILES`] in their order.
+        /// The built-in constitution. It is a single ES module without imports, formed by concatenating
+        /// [`DEFAULT_CONSTITUTION_FILES`] in order.
         pub const DEFAULT_CONSTITUTION: &str =
             concat!($(include_str!(concat!("../../../constitution/", $name)), "\n"),*);
 
-        /// Name and text of each file of the shipped constitution, in order of concatenation. An empty line follows
-        /// each file.
+        /// Name and source of each file of the built-in constitution, in concatenation order. In the concatenated
+        /// module, a blank line follows each file.
         pub const DEFAULT_CONSTITUTION_FILES: &[(&str, &str)] =
             &[$(($name, include_str!(concat!("../../../constitution/", $name)))),*];
     };
@@ -46,7 +46,7 @@ constitution![
     "apply.js",
 ];
 
-/// SHA-256 of the constitutions that earlier releases shipped.
+/// SHA-256 hashes of the built-in constitutions of previous software versions.
 const EARLIER_CONSTITUTIONS: [&str; 4] = [
     "35458b64d628e48a09e7ec0f6081c8bd7759e9ef2bf24cca536f301e6a09556a",
     "8a122c2bdef1c2d52bcb020639081b06bc60a35d8c0c67452bcec0728322104f",
@@ -54,7 +54,7 @@ const EARLIER_CONSTITUTIONS: [&str; 4] = [
     "264c9e740a659ca00d875ae561b674e9a5d931238d8d33dfe32e2843a52449c4",
 ];
 
-/// Returns whether an earlier release has shipped a constitution.
+/// Returns whether `text` is the built-in constitution of a previous software version.
 #[must_use]
 pub fn is_earlier_constitution(text: &str) -> bool {
     EARLIER_CONSTITUTIONS.contains(&hex::encode(crypto::sha256(text.as_bytes())).as_str())

@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use crate::{Call, CertificateRequest, Context, RuntimeLimits, ScriptOutcome, wire::Failure};
 
-/// Runs scripts; [`crate::Pool`] is the implementation. Calls block, so asynchronous code needs a thread for them.
+/// Runs governance scripts. Implemented by [`crate::Pool`]. Calls block, so async code must run them on a separate
+/// thread.
 pub trait Engine: Send + Sync {
-    /// Runs one call and subtracts its time from `budget`. `caller` (a member id) is for fair scheduling: each caller
-    /// has at most one running script.
+    /// Runs a call and deducts its CPU time from `budget`. `caller` is a member ID and is used for fair scheduling:
+    /// each caller can have at most one running script.
     ///
     /// # Errors
-    /// Failures of the script and of the engine, see [`ScriptError::is_scripts_fault`].
+    /// Fails if either the script or the engine fails. Use [`ScriptError::is_scripts_fault`] to distinguish the two.
     fn run(
         &self,
         caller: &str,
@@ -20,30 +21,30 @@ pub trait Engine: Send + Sync {
     ) -> Result<ScriptOutcome, ScriptError>;
 }
 
-/// The tables that a script reads, at one version of the state.
+/// A consistent snapshot of the key-value tables that a script reads.
 pub trait Tables {
-    /// Returns the value of a key.
     fn get(&mut self, table: &str, key: &[u8]) -> Option<Vec<u8>>;
-    /// Returns all entries of a table.
     fn entries(&mut self, table: &str) -> Vec<(Vec<u8>, Vec<u8>)>;
-    /// Returns the seqno of the transaction that last wrote a key.
+    /// Returns the sequence number of the transaction that last wrote a key.
     fn written(&mut self, table: &str, key: &[u8]) -> Option<u64>;
 
-    /// Issues a certificate for a script in `apply`. Implementations must validate the request, which is untrusted.
+    /// Issues a certificate requested by a script's `apply` function. Implementations must validate the request, which
+    /// is untrusted.
     ///
     /// # Errors
-    /// The text of an exception in the script. The default implementation refuses every request.
+    /// Returns a message that is thrown as an exception in the script. The default implementation rejects every
+    /// request.
     fn certificate(&mut self, wanted: &CertificateRequest) -> Result<String, String> {
         let _ = wanted;
         Err("no certificates are made here".to_owned())
     }
 }
 
-/// Checks that the text of a constitution loads as a module and exports `validate`, `resolve` and `apply` (D3).
-/// `caller` is the caller in the engine's queue, and the name of the calling module in stack traces.
+/// Checks that a constitution loads as a module and exports `validate`, `resolve` and `apply` (D3). `caller` identifies
+/// the caller in the engine's queue, and is also used as the calling module's name in stack traces.
 ///
 /// # Errors
-/// The defect of the text, or the failure to run the check.
+/// Fails if the constitution is invalid or the check could not be run.
 pub fn check_constitution(
     engine: &dyn Engine,
     caller: &str,
@@ -63,7 +64,7 @@ pub fn check_constitution(
     engine.run(caller, &call, &mut NoTables, budget).map(drop)
 }
 
-/// A ledger without tables: loading a module reads none.
+/// An empty set of tables, which is sufficient because loading a module does not read any.
 struct NoTables;
 
 impl Tables for NoTables {
@@ -80,8 +81,8 @@ impl Tables for NoTables {
     }
 }
 
-/// CPU time budget shared by all scripts of one request (D41). Time in the queue and time without a processor do not
-/// count: otherwise the machine's operator could make chosen ballots time out.
+/// CPU time budget shared by all scripts of one request (D41). Time spent queued or descheduled does not count, since
+/// otherwise the machine's operator could force selected ballots to time out.
 #[derive(Debug)]
 pub struct Budget {
     left: Duration,
@@ -94,90 +95,89 @@ impl Budget {
         Self { left: total }
     }
 
-    /// Returns the time left.
     #[must_use]
     pub fn remaining(&self) -> Duration {
         self.left
     }
 
-    /// Subtracts `time` from the budget.
     pub fn spend(&mut self, time: Duration) {
         self.left = self.left.saturating_sub(time);
     }
 }
 
 impl Default for Budget {
-    /// One second.
+    /// Returns a budget of one second.
     fn default() -> Self {
         Self::new(Duration::from_secs(1))
     }
 }
 
-// Failures of scripts and of the engine.
+// Script and engine errors.
 
-/// The reason why a call has no result. [`ScriptError::is_scripts_fault`] tells failures of the script from those of
-/// the service.
+/// An error from a script call. [`ScriptError::is_scripts_fault`] distinguishes script failures from service failures.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ScriptError {
     /// The script threw an exception.
     #[error("{reason}")]
     Threw {
-        /// The exception as text, such as `Error: boom`.
+        /// The exception converted to a string, such as `Error: boom`.
         reason: String,
         /// The stack trace, with lines of the form `    at function (module:line:column)`.
         trace: Option<String>,
     },
-    /// The time budget of the request was used up.
+    /// The request's CPU time budget was exhausted.
     #[error("Operation took too long to complete.")]
     TimeLimit,
     /// The script exceeded its memory limit.
     #[error("InternalError: out of memory")]
     MemoryLimit,
-    /// The module is not JavaScript.
+    /// The module is not valid JavaScript.
     #[error("{reason}")]
     Compile {
-        /// The compiler's error.
+        /// The compiler's error message.
         reason: String,
     },
-    /// The module does not export the function.
+    /// The module does not export the requested function.
     #[error("the module does not export a function '{name}'")]
     MissingExport {
-        /// Name of the function.
         name: String,
     },
-    /// The script crashed its process. Treated like an exceeded limit.
+    /// The script crashed its script host process. This is treated like an exceeded limit.
     #[error("the script ended its interpreter: {how}")]
     Crashed {
         /// Exit status of the process.
         how: String,
     },
-    /// The queue of scripts is full, or the script was queued for too long. Answer 503; the caller can retry.
+    /// The script queue is full, or the script waited in it for too long. The service should respond with HTTP 503, and
+    /// the caller can retry.
     #[error("the script queue is full (limit: {limit}); try again later")]
     Busy {
-        /// Limit of queued scripts.
+        /// Maximum number of queued scripts.
         limit: usize,
     },
-    /// The machine gave the script less CPU time than its budget within many times that long. This decides nothing:
-    /// answer 503; the caller can retry.
+    /// The script did not receive its budget of CPU time within a much longer wall-clock period. This does not count as
+    /// a script result: the service should respond with HTTP 503, and the caller can retry.
     #[error("the machine is too busy to run scripts; try again later")]
     Starved,
     /// The service could not run the script, or the script host violated the protocol.
     #[error("cannot run scripts: {reason}")]
     Host {
-        /// The failed step.
+        /// Description of the step that failed.
         reason: String,
     },
 }
 
 impl ScriptError {
-    /// Whether the script failed, and not the service. After a failure of the service, a retry may succeed.
+    /// Returns whether the script, rather than the service, caused the failure. If the service caused it, a retry may
+    /// succeed.
     #[must_use]
     pub fn is_scripts_fault(&self) -> bool {
         !matches!(self, Self::Busy { .. } | Self::Starved | Self::Host { .. })
     }
 
-    /// Whether a time or memory limit ended the script, in which case another run may end differently (D39, D41).
+    /// Returns whether the script was stopped by a time or memory limit, in which case another run may have a different
+    /// outcome (D39, D41).
     #[must_use]
     pub fn is_limit(&self) -> bool {
         matches!(self, Self::TimeLimit | Self::MemoryLimit | Self::Crashed { .. })

@@ -1,17 +1,18 @@
 //! The JavaScript sandbox for the constitution and ballots, and the host API that these scripts use.
 //!
-//! A constitution is an ES module that exports `validate`, `resolve` and `apply` ([`DEFAULT_CONSTITUTION`] is the
-//! shipped one); a ballot exports `vote`. They are scripts so that members can read, vote on and replace their rules.
+//! A constitution is an ES module that exports `validate`, `resolve` and `apply`, and [`DEFAULT_CONSTITUTION`] is the
+//! built-in default. A ballot exports `vote`. Both are scripts so that members can read, vote on and replace their
+//! rules.
 //!
-//! The authors of scripts distrust each other. Scripts therefore run in child processes ([`script_host_main`]) that can
-//! use two pipes and no other resource. A [`Pool`] starts these processes, serves their reads of tables, and kills them
-//! at their time limit: the engine does not poll its interrupt inside native builtins, so only a kill is certain to
-//! work. A process is reused only for the module that it has already run, and each call gets a new interpreter, so members'
-//! ballots are isolated from each other. Only the shipped constitution keeps its interpreters, since calls leave nothing
-//! behind in them.
+//! Script authors distrust each other, so scripts run in child processes ([`script_host_main`]) whose only resources
+//! are two pipes. A [`Pool`] starts these processes, serves their table reads and kills them when they exceed their
+//! time limit. Killing is the only reliable way to stop a script, because the engine does not check for interrupts
+//! inside native built-ins. A process is reused only for the module that it has already run, and each call gets a new
+//! interpreter, so members' ballots are isolated from each other. Only the built-in constitution reuses interpreters,
+//! because its calls leave no state behind.
 //!
-//! Invariant: output of a host process is untrusted. The pool checks each read and write against the same rules
-//! (`permissions`) from which the script gets its error texts.
+//! Invariant: the output of a script host is untrusted. The pool checks every read and write against the same rules
+//! (`permissions`) that the script host uses to report errors to the script.
 
 mod call;
 mod default;

@@ -1,10 +1,10 @@
-//! Limits of scripts.
+//! Resource limits for scripts and script hosts.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// Limits that members can raise by vote (`js_runtime_options`), within [`Self::BASE`] and [`Self::MOST`].
+/// Limits that members can raise by vote (`js_runtime_options`), between [`Self::BASE`] and [`Self::MOST`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RuntimeLimits {
     heap_bytes: u32,
@@ -13,21 +13,21 @@ pub struct RuntimeLimits {
 }
 
 impl RuntimeLimits {
-    /// Defaults and minimum: 100 MiB of heap and 1 MiB of stack, as in CCF, and 1 second for all scripts of one
-    /// request.
+    /// The default and minimum limits: 100 MiB of heap and 1 MiB of stack, as in CCF, and 1 second for all scripts of
+    /// one request.
     pub const BASE: Self = Self {
         heap_bytes: 100 << 20,
         stack_bytes: 1 << 20,
         time_ms: 1000,
     };
-    /// Maximum: 256 MiB of heap, 4 MiB of stack, and 5 seconds for all scripts of one request.
+    /// The maximum limits: 256 MiB of heap, 4 MiB of stack, and 5 seconds for all scripts of one request.
     pub const MOST: Self = Self {
         heap_bytes: 256 << 20,
         stack_bytes: 4 << 20,
         time_ms: 5000,
     };
 
-    /// Creates limits from voted values, clamped to [`Self::BASE`] and [`Self::MOST`].
+    /// Creates limits from the values that members voted for, clamped between [`Self::BASE`] and [`Self::MOST`].
     #[must_use]
     pub fn clamped(heap_bytes: u64, stack_bytes: u64, time_ms: u64) -> Self {
         let clamp = |value: u64, least: u32, most: u32| u32::try_from(value).unwrap_or(most).clamp(least, most);
@@ -38,19 +38,19 @@ impl RuntimeLimits {
         }
     }
 
-    /// Returns the heap size of an interpreter, in bytes.
+    /// Returns an interpreter's maximum heap size, in bytes.
     #[must_use]
     pub fn heap_bytes(self) -> usize {
         self.heap_bytes as usize
     }
 
-    /// Returns the stack size of an interpreter, in bytes.
+    /// Returns an interpreter's maximum stack size, in bytes.
     #[must_use]
     pub fn stack_bytes(self) -> usize {
         self.stack_bytes as usize
     }
 
-    /// Returns the CPU time of all scripts of one request.
+    /// Returns the CPU time limit shared by all scripts of one request.
     #[must_use]
     pub fn time(self) -> Duration {
         Duration::from_millis(self.time_ms.into())
@@ -63,51 +63,53 @@ impl Default for RuntimeLimits {
     }
 }
 
-/// Stack size of the interpreter's thread. Native builtins use stack that the engine does not count.
+/// Stack size of the interpreter thread, in bytes. Includes headroom for native built-ins, whose stack use the engine
+/// does not track.
 pub(crate) const THREAD_STACK: usize = 16 << 20;
-/// Size of one frame on the pipe, in bytes.
+/// Maximum size of a frame on the pipe, in bytes.
 pub(crate) const FRAME: usize = 24 << 20;
-/// Bytes of a table in one frame; larger tables are sent in several frames.
+/// Number of table bytes per frame. Larger tables are split across several frames.
 pub(crate) const PAGE: usize = 1 << 20;
-/// Requests for tables in one call.
+/// Maximum number of table requests per call.
 pub(crate) const READS: usize = 20_000;
-/// Table bytes read in one call.
+/// Maximum number of table bytes read per call.
 pub(crate) const READ_BYTES: usize = 32 << 20;
-/// Questions of a call that the next one about the same proposal gets answered in advance.
+/// Maximum number of a call's table requests that are prefetched for the next call on the same proposal.
 pub(crate) const AHEAD: usize = 8;
-/// Size of such a question with its answer, in bytes.
+/// Maximum combined size of a prefetched request and its response, in bytes.
 pub(crate) const AHEAD_BYTES: usize = 256 << 10;
-/// Bytes of keys and values written in one call.
+/// Maximum total size of the keys and values written per call, in bytes.
 pub(crate) const WRITE_BYTES: usize = 8 << 20;
-/// Size of the returned value as JSON, in bytes.
+/// Maximum size of a script's return value as JSON, in bytes.
 pub(crate) const VALUE_BYTES: usize = 1 << 20;
-/// Nesting of arrays and objects in values from a script. The frame around a value adds its own levels, and serde_json
-/// parses at most 128 in total.
+/// Maximum nesting depth of arrays and objects in values from a script. The enclosing frame adds further levels, and
+/// serde_json parses at most 128 in total.
 pub(crate) const NESTING: usize = 100;
-/// Effects requested in one call.
+/// Maximum number of effects requested per call.
 pub(crate) const EFFECTS: usize = 64;
-/// Certificates requested in one call.
+/// Maximum number of certificates requested per call.
 pub(crate) const CERTIFICATES: usize = 64;
-/// Size of a certificate request, in bytes. A signing request has about one thousand.
+/// Maximum size of a certificate request, in bytes. A typical signing request is about 1,000 bytes.
 pub(crate) const CERTIFICATE_REQUEST_BYTES: usize = 16 << 10;
-/// Size of an exception's text, in bytes.
+/// Maximum length of an exception message, in bytes.
 pub(crate) const REASON_BYTES: usize = 4 << 10;
-/// Size of a stack trace, in bytes.
+/// Maximum length of a stack trace, in bytes.
 pub(crate) const TRACE_BYTES: usize = 16 << 10;
-/// Size of a module, in bytes, up to which its host is dropped before those of others. No ballot is longer.
+/// Idle script hosts whose module is at most this many bytes are evicted first. All ballots fall within this size.
 pub(crate) const SHORT_MODULE: usize = 32 << 10;
-/// Arguments and tables of a call, in bytes, after which its interpreter is not kept for the next one.
+/// If a call's arguments and table reads exceed this many bytes, its interpreter is not reused.
 pub(crate) const KEPT_BYTES: usize = 256 << 10;
-/// Heap size of a kept interpreter, in bytes, from which the next call collects garbage. Otherwise the engine waits
-/// for 1.5 times the size after its last collection, which can have been in the middle of a large call.
+/// Heap size, in bytes, at which a reused interpreter collects garbage during the next call. By default, the engine
+/// waits until the heap is 1.5 times its size after the last collection, which may have happened in the middle of a
+/// large call.
 pub(crate) const KEPT_HEAP_BYTES: usize = 4 << 20;
-/// CPU time after which a process is replaced, which keeps it below [`CPU_SECONDS`].
+/// CPU time after which a script host is replaced, so that it never reaches [`CPU_SECONDS`].
 pub(crate) const CPU_BEFORE_REPLACEMENT: Duration = Duration::from_secs(60);
-/// CPU time of one process, in seconds. It ends a process that has outlived its service.
+/// CPU time limit for a script host process, in seconds. It terminates a process that has outlived its service.
 pub(crate) const CPU_SECONDS: u64 = 600;
-/// Address space of one process, in bytes.
+/// Address space limit for a script host process, in bytes.
 pub(crate) const ADDRESS_SPACE: u64 = 1 << 30;
-/// Data segment of one process, in bytes: the largest heap plus the host's own memory.
+/// Data segment limit for a script host process, in bytes. Covers the largest allowed heap plus the host's own memory.
 pub(crate) const DATA: u64 = 576 << 20;
 
 #[cfg(test)]

@@ -7,12 +7,12 @@ const INTERNAL: &str = "public:ccf.internal.";
 
 const GOVERNANCE: &str = "public:ccf.gov.";
 
-/// Prefixes of the platform's tables, and of the service's records about itself.
+/// Table name prefixes reserved for CCF's tables and for the service's own records.
 const RESERVED: [&str; 3] = ["ccf.", "public:ccf.", "public:cgs."];
 
 const PUBLIC: &str = "public:";
 
-/// A script's access to a table.
+/// The level of access that a script has to a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
     Nothing,
@@ -30,7 +30,7 @@ impl Access {
         matches!(self, Self::Write | Self::ReadWrite)
     }
 
-    /// Returns the term in error texts.
+    /// Returns the name of this access level for error messages.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Nothing => "inaccessible",
@@ -41,7 +41,7 @@ impl Access {
     }
 }
 
-/// Returns the reserved prefix of `table`, unless it belongs to a known group of tables.
+/// Returns the reserved prefix that `table` starts with, if any. Returns `None` for internal and governance tables.
 pub(crate) fn reserved_prefix(table: &str) -> Option<&'static str> {
     let known = table.starts_with(INTERNAL) || table.starts_with(GOVERNANCE);
     RESERVED.into_iter().find(|prefix| !known && table.starts_with(prefix))
@@ -63,7 +63,7 @@ pub(crate) fn access(context: Context, table: &str) -> Access {
     }
 }
 
-/// Returns a context's name in error texts.
+/// Returns the name of an execution context for error messages.
 pub(crate) fn context_name(context: Context) -> &'static str {
     match context {
         Context::ReadOnly => "read-only governance",

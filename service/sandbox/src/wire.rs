@@ -1,9 +1,9 @@
-//! Messages on the pipes between the service and a script host.
+//! The message protocol on the pipes between the service and a script host.
 //!
-//! A frame is a length (four bytes, big-endian) followed by that many bytes of JSON. A host sends [`FromHost::Hello`]
-//! when it starts. The service then sends the only module that this process runs ([`ToHost::Module`]), and calls
-//! ([`ToHost::Run`]); during a call it answers [`FromHost::Ask`] with the other variants of [`ToHost`], until the host
-//! sends [`FromHost::Done`] or [`FromHost::Failed`].
+//! Each frame is a four-byte big-endian length followed by that many bytes of JSON. A host sends [`FromHost::Hello`] at
+//! startup. The service then sends the only module that this process will run ([`ToHost::Module`]), followed by calls
+//! ([`ToHost::Run`]). During a call, the service responds to each [`FromHost::Ask`] with one of the other [`ToHost`]
+//! variants, until the host sends [`FromHost::Done`] or [`FromHost::Failed`].
 
 use std::io::{self, Read, Write};
 
@@ -12,18 +12,19 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwn
 
 use crate::{Call, CertificateRequest, Effect, limits};
 
-/// Version of this protocol. It detects a host from another build: normally both sides are the same binary.
+/// Protocol version. Both sides normally run the same binary, so a mismatch means that the script host is from a
+/// different build.
 pub(crate) const PROTOCOL: u32 = 4;
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum ToHost {
-    /// The source text for all calls that follow.
+    /// The module source for all subsequent calls.
     Module(String),
-    /// A call, without the text of its module.
+    /// A call, without its module source.
     Run {
         call: Box<Call>,
         time_ms: u64,
-        /// Answers to questions that the call will probably ask.
+        /// Prefetched responses to the requests that the call is likely to make.
         known: Vec<(Question, ToHost)>,
     },
     Value(Option<Blob>),
@@ -32,14 +33,14 @@ pub(crate) enum ToHost {
         more: bool,
     },
     Written(Option<u64>),
-    /// A certificate (PEM), or the reason of the refusal.
+    /// A PEM certificate, or the reason why the request was rejected.
     Certificate(Result<String, String>),
-    /// The call has reached its limit of bytes read.
+    /// The call has exceeded its limit on table bytes read.
     TooMuch,
 }
 
 impl ToHost {
-    /// Returns the number of bytes of tables in an answer.
+    /// Returns the size of the table data in a response, in bytes.
     pub(crate) fn table_bytes(&self) -> usize {
         match self {
             Self::Value(value) => value.as_ref().map_or(0, |value| value.0.len()),
@@ -49,7 +50,7 @@ impl ToHost {
     }
 }
 
-/// [`ToHost::Run`] as the service sends it, without a copy of the call.
+/// A borrowed form of [`ToHost::Run`], which lets the service serialise a call without cloning it.
 #[derive(Serialize)]
 pub(crate) enum CallToHost<'a> {
     Run {
@@ -136,7 +137,7 @@ pub(crate) fn send(pipe: &mut impl Write, message: &impl Serialize) -> io::Resul
     pipe.flush()
 }
 
-/// Reads one frame. The end of the pipe is an error of kind `UnexpectedEof`.
+/// Reads one frame. Fails with `UnexpectedEof` if the pipe is closed.
 pub(crate) fn receive<T: DeserializeOwned>(pipe: &mut impl Read) -> io::Result<T> {
     let mut prefix = [0; 4];
     pipe.read_exact(&mut prefix)?;

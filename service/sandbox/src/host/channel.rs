@@ -8,7 +8,8 @@ use std::{
 
 use crate::wire::{self, Failure, Finished, FromHost, PROTOCOL, Question, ToHost};
 
-/// Standard input and output. Clones share them: table functions send requests while the main loop runs a script.
+/// The script host's connection to the service over standard input and output. Clones share the streams, because table
+/// functions send requests while the main loop is running a script.
 #[derive(Clone)]
 pub(super) struct Pipe {
     ends: Rc<RefCell<(BufReader<Stdin>, Stdout)>>,
@@ -28,7 +29,7 @@ impl Pipe {
         self.send(&FromHost::Hello { protocol: PROTOCOL })
     }
 
-    /// Receives the next call, or `None` at the end of the input.
+    /// Receives the next message from the service, or `None` at the end of the input.
     pub(super) fn next(&self) -> io::Result<Option<ToHost>> {
         match self.receive() {
             Ok(message) => Ok(Some(message)),
@@ -44,12 +45,13 @@ impl Pipe {
         self.send(&answer.map_or_else(FromHost::Failed, FromHost::Done))
     }
 
-    /// Sends a request and receives the answer. After an error the pipe stays broken.
+    /// Sends a request to the service and waits for the response. After an error, the pipe is permanently marked as
+    /// broken.
     pub(super) fn ask(&self, question: Question) -> io::Result<ToHost> {
         self.track(self.send(&FromHost::Ask(question)).and_then(|()| self.receive()))
     }
 
-    /// Receives the next page of a table.
+    /// Receives the next page of a table's entries.
     pub(super) fn more(&self) -> io::Result<ToHost> {
         self.track(self.receive())
     }

@@ -1,4 +1,4 @@
-//! Resource limits and privileges of a script host, set before it receives a script.
+//! Sets a script host's resource limits and drops its privileges before it receives any script.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use rustix::{
 
 use crate::limits;
 
-/// Increment of the nice value: the service has priority over its script hosts.
+/// Amount added to the nice value, so that the service has scheduling priority over its script hosts.
 const NICE: i32 = 10;
 
-/// Sets all limits that still allow this process to start its worker thread.
+/// Applies all restrictions except the process limit, so that the worker thread can still be started.
 pub(super) fn confine() -> Result<()> {
     set_no_new_privs(true)?;
     nice(NICE)?;
@@ -22,15 +22,15 @@ pub(super) fn confine() -> Result<()> {
     limit(Resource::As, limits::ADDRESS_SPACE)?;
     limit(Resource::Data, limits::DATA)?;
     limit(Resource::Core, 0)?;
-    // The limit does not apply to core dumps that are piped to a program (core(5)).
+    // The core size limit does not apply to core dumps that are piped to a program (see core(5)).
     set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
     limit(Resource::Fsize, 0)?;
-    // The open descriptors (two pipes and the null device) stay usable; new files and sockets cannot be opened, not
-    // even after one of these is closed.
+    // The open descriptors (two pipes and the null device) remain usable, but no new file or socket can be opened, even
+    // after an existing descriptor is closed.
     limit(Resource::Nofile, 0)
 }
 
-/// Forbids further threads and processes. The kernel does not enforce this limit for root.
+/// Prevents the creation of further threads and processes. The kernel does not enforce this limit for root.
 pub(super) fn no_more_processes() -> Result<()> {
     limit(Resource::Nproc, 0)
 }
@@ -45,26 +45,25 @@ fn limit(resource: Resource, value: u64) -> Result<()> {
     )
 }
 
-/// The end of a call's time, on the CPU clock of this process.
+/// A call's deadline, measured on this process's CPU clock.
 ///
-/// The wall clock would not do: the machine's operator decides when this process is scheduled, and could make chosen
-/// ballots time out.
+/// The wall clock is unsuitable, because the machine's operator controls when this process is scheduled and could force
+/// selected ballots to time out.
 #[derive(Clone, Copy)]
 pub(super) struct CpuDeadline(Duration);
 
 impl CpuDeadline {
-    /// Returns the deadline `time` from now.
+    /// Returns the deadline that is reached after a further `time` of CPU time.
     pub(super) fn after(time: Duration) -> Self {
         Self(used().saturating_add(time))
     }
 
-    /// Whether the deadline has passed.
     pub(super) fn is_over(self) -> bool {
         used() >= self.0
     }
 }
 
-/// Returns the CPU time of this process so far.
+/// Returns the CPU time that this process has used so far.
 fn used() -> Duration {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     let nanoseconds = u32::try_from(time.tv_nsec).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Checks of certificates, keys and signatures for `ccf.crypto` and `ccf.gov`.
+//! Certificate, key and signature checks behind the `ccf.crypto` and `ccf.gov` script APIs.
 
 use crypto::{
     Certificate, CryptoError, Hash, PeerPublicKey, Scheme, certificates_from_pem, wrap::check_encryption_key,
@@ -7,10 +7,10 @@ use serde_json::Value;
 
 use crate::limits;
 
-/// Returns the hex SHA-256 of a certificate's DER, which is the id of its member or user.
+/// Returns the hex-encoded SHA-256 hash of a certificate's DER encoding, which is the ID of the member or user.
 ///
-/// A ledger can record the error as the reason why a proposal failed, and audits compare it. The messages of
-/// [`Certificate::from_pem`] therefore must not change.
+/// The error message can be recorded in the ledger as the reason why a proposal failed, and audits compare it. The
+/// messages of [`Certificate::from_pem`] therefore must not change.
 pub(super) fn pem_to_id(pem: &str) -> Result<String, String> {
     Certificate::from_pem(pem)
         .map(|certificate| certificate.id())
@@ -22,8 +22,8 @@ pub(super) fn is_bundle(pem: &str) -> bool {
     certificates_from_pem(pem).is_ok_and(|certificates| !certificates.is_empty())
 }
 
-/// Whether each certificate of `chain` is issued by the next, and the last one is in `trusted` or issued by a
-/// certificate there.
+/// Returns whether each certificate in `chain` is issued by the next, and the last certificate is either in `trusted`
+/// or issued by a certificate in `trusted`.
 pub(super) fn is_chain(chain: &str, trusted: &str) -> bool {
     let (Ok(chain), Ok(trusted)) = (certificates_from_pem(chain), certificates_from_pem(trusted)) else {
         return false;
@@ -44,7 +44,7 @@ pub(super) fn is_encryption_key(pem: &str) -> bool {
     check_encryption_key(pem).is_ok()
 }
 
-/// Verifies a signature over SHA-256. `scheme` is the name in the JavaScript API.
+/// Verifies a signature, using SHA-256 as the digest. `scheme` is the algorithm name from the JavaScript API.
 pub(super) fn is_signature(scheme: &str, key: &str, signature: &[u8], message: &[u8]) -> Result<bool, String> {
     let verified = PeerPublicKey::from_pem(key).and_then(|key| {
         let scheme = match (scheme, key.as_ecdsa()) {
@@ -62,7 +62,7 @@ pub(super) fn is_signature(scheme: &str, key: &str, signature: &[u8], message: &
     }
 }
 
-/// Parses JSON made by a script, and checks that its nesting leaves room for that of a frame.
+/// Parses JSON produced by a script, and checks that it is shallow enough to be nested inside a protocol frame.
 pub(super) fn parse(text: &str) -> Result<Value, String> {
     let value = serde_json::from_str(text).map_err(|error| error.to_string())?;
     if nesting(&value) > limits::NESTING {
@@ -70,8 +70,8 @@ pub(super) fn parse(text: &str) -> Result<Value, String> {
     }
     Ok(value)
 }
-/// Returns the number of arrays and objects around the innermost value. The recursion is bounded by serde_json's own
-/// limit.
+/// Returns the maximum nesting depth of arrays and objects in `value`. The recursion is bounded by serde_json's own
+/// depth limit.
 fn nesting(value: &Value) -> usize {
     let deepest = match value {
         Value::Array(items) => items.iter().map(nesting).max(),

@@ -1,6 +1,7 @@
-//! The host functions, from which `prelude.js` builds the globals `ccf`, `Date`, `Math.random` and `console`.
+//! The native host functions from which `prelude.js` builds the `ccf`, `Date`, `Math.random` and `console` globals.
 //!
-//! Scripts pass bytes as text in base64 ([`Bytes`]), because there is no safe way to read an `ArrayBuffer`.
+//! Scripts pass binary data as base64 strings ([`Bytes`]), because there is no safe way to read an `ArrayBuffer` from
+//! Rust.
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use rquickjs::{
@@ -17,12 +18,12 @@ use super::{
 };
 use crate::{CertificateRequest, Context, Effect, RuntimeLimits, host::jwk};
 
-/// Checks the text of a constitution, at a time in milliseconds since 1970 and until a deadline. The error is for the
-/// script.
+/// Validates a constitution's source, given the current time in milliseconds since the Unix epoch and a deadline. The
+/// error message is reported to the calling script.
 pub(super) type CheckConstitution = fn(&str, i64, CpuDeadline) -> std::result::Result<(), String>;
 
-/// Sets functions of a host object, a row each: the name, the arguments that the script passes, and the result. `$script` is the
-/// [`Script`] that calls.
+/// Defines functions on a host object. Each row gives the function's name, the arguments that the script passes and the
+/// result expression. `$script` is bound to the calling [`Script`].
 macro_rules! host_functions {
     ($host:ident, $session:ident, $script:ident; $($name:literal ($($argument:ident: $type:ty),*) => $result:expr;)*) => {
         $({
@@ -35,7 +36,7 @@ macro_rules! host_functions {
     };
 }
 
-/// Installs the globals of one call. Returns the object of host functions that they are built from.
+/// Installs the globals for a call, and returns the object of host functions that they are built from.
 pub(super) fn install<'js>(
     ctx: &Ctx<'js>,
     session: &Session,
@@ -55,7 +56,7 @@ pub(super) fn install<'js>(
     Ok(host)
 }
 
-/// Sets the current time of scripts to that of the call.
+/// Sets the current time that scripts see to the call's timestamp.
 pub(super) fn set_time(host: &Object<'_>, session: &Session) -> Result<()> {
     #[expect(clippy::cast_precision_loss, reason = "dates of JavaScript are doubles")]
     host.set("now", session.with(|state| state.now_ms) as f64)
@@ -166,14 +167,14 @@ fn set_conversions<'js>(host: &Object<'js>, session: &Session) -> Result<()> {
     )
 }
 
-/// The script that calls a host function.
+/// The context of the script that is calling a host function.
 struct Script<'js> {
     ctx: Ctx<'js>,
     session: Session,
 }
 
 impl<'js> Script<'js> {
-    /// Runs a table function and throws its refusal as an exception.
+    /// Runs a table operation, and throws a JavaScript exception if it is refused.
     fn use_tables<T>(&self, work: impl FnOnce(&mut Tables) -> std::result::Result<T, Refusal>) -> Result<T> {
         if self.session.with(|state| state.evaluating) {
             return Err(self.not_evaluated("ccf.kv"));
@@ -202,7 +203,7 @@ impl<'js> Script<'js> {
         )
     }
 
-    /// Throws the text of an error as an exception.
+    /// Converts an error message into a JavaScript exception.
     fn unless_failed<T>(&self, result: std::result::Result<T, String>) -> Result<T> {
         result.map_err(|text| Exception::throw_message(&self.ctx, &text))
     }
@@ -212,7 +213,7 @@ impl<'js> Script<'js> {
     }
 }
 
-/// Returns a text that the script may leave out.
+/// Converts an optional string argument, mapping `undefined` to `None`.
 fn optional(value: &Value<'_>) -> Result<Option<String>> {
     (!value.is_undefined()).then(|| value.get()).transpose()
 }
@@ -232,7 +233,8 @@ fn whole_days(ctx: &Ctx<'_>, days: f64) -> Result<u32> {
     ))
 }
 
-/// Builds the object of the highest limits that members can set, with the field names of `js_runtime_options`.
+/// Builds a JavaScript object with the highest limits that members can set, using the field names of
+/// `js_runtime_options`.
 fn maximum_runtime_options<'js>(ctx: &Ctx<'js>) -> Result<Object<'js>> {
     let most = Object::new(ctx.clone())?;
     let limits = RuntimeLimits::MOST;
@@ -245,7 +247,7 @@ fn maximum_runtime_options<'js>(ctx: &Ctx<'js>) -> Result<Object<'js>> {
     Ok(most)
 }
 
-/// The content of a buffer, which `prelude.js` passes in base64.
+/// The contents of a JavaScript buffer, which `prelude.js` passes as base64.
 struct Bytes(Vec<u8>);
 
 impl<'js> FromJs<'js> for Bytes {

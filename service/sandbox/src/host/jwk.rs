@@ -5,17 +5,17 @@ use crypto::{Curve, KeyParts, OkpCurve};
 use serde_json::{Map, Value};
 use strict_input::json::from_unique_json;
 
-/// Values of `kty`.
+/// Values of the JWK key type parameter, `kty`.
 const EC: &str = "EC";
 
 const RSA: &str = "RSA";
 
 const OKP: &str = "OKP";
 
-/// The curves of RFC 8037 by their `crv`.
+/// The RFC 8037 curves, keyed by their JWK `crv` name.
 const OKP_CURVES: [(&str, OkpCurve); 2] = [("Ed25519", OkpCurve::Ed25519), ("X25519", OkpCurve::X25519)];
 
-/// Converts a PEM key of type `kty` to the text of a JWK, with its members ordered by name as in CCF.
+/// Converts a PEM key of type `kty` to a serialised JWK. The fields are sorted by name, as in CCF.
 pub(super) fn from_pem(kty: &str, pem: &str, kid: Option<String>) -> Result<String, String> {
     let parts = KeyParts::from_pem(pem).map_err(|why| why.to_string())?;
     let text = |bytes: &[u8]| BASE64_URL_SAFE_NO_PAD.encode(bytes);
@@ -97,10 +97,10 @@ fn member<'a>(jwk: &'a Value, name: &str) -> Result<&'a str, String> {
 mod tests {
     use super::*;
 
-    /// RFC 8037, appendix A.2.
+    /// The public key from RFC 8037, appendix A.2.
     const ED25519: &str = r#"{"crv":"Ed25519","kty":"OKP","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}"#;
 
-    /// RFC 7517, appendix A.1, the first key without what it may be used for.
+    /// The first key from RFC 7517, appendix A.1, without its `use` parameter.
     const P256: &str = r#"{"crv":"P-256","kid":"1","kty":"EC","x":"MKBCTNIcKUSDii11ySs3526iDZ8AiTo7Tu6KPAqv7D4","y":"4Etl6SRW2YiLUrN5vfvVHuhp7x8PxltmWWlbbM4IFyM"}"#;
 
     #[test]

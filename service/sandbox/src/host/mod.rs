@@ -28,13 +28,13 @@ use random::Random;
 use script::{EvaluatedModule, Interpreter};
 use tables::Tables;
 
-/// Runs scripts for the service that is connected to standard input and output, until the input ends.
+/// Runs scripts for the service connected to standard input and output, until the input ends.
 ///
-/// This is all of `cgs script-host`. Before it reads the first script, the process drops access to files and sockets
-/// and limits its CPU time and memory. Nothing else may write to standard output.
+/// This is the entire implementation of `cgs script-host`. Before reading the first script, the process drops its
+/// access to files and sockets, and limits its CPU time and memory. No other code may write to standard output.
 ///
 /// # Exit
-/// Success when the input ends; failure if the limits cannot be set or the protocol is violated.
+/// Returns success when the input ends, and failure if the limits cannot be set or the protocol is violated.
 #[must_use]
 pub fn script_host_main() -> ExitCode {
     if confine::confine().is_err() {
@@ -71,9 +71,9 @@ fn serve() -> bool {
     }
 }
 
-// The state of one call.
+// Per-call state.
 
-/// Handle to the state that the host functions use; clones share it.
+/// A shared handle to the per-call state that the host functions use.
 #[derive(Clone)]
 struct Session(Rc<RefCell<CallState>>);
 
@@ -85,7 +85,7 @@ struct CallState {
     random: Random,
     now_ms: i64,
     deadline: CpuDeadline,
-    /// True while the module is evaluated. Its top-level code has no access to tables.
+    /// True while the module's top-level code is being evaluated. That code cannot access tables.
     evaluating: bool,
 }
 
@@ -103,7 +103,7 @@ impl CallState {
         }
     }
 
-    /// Creates a state without tables, for loading a module that is not called.
+    /// Creates a state without table access, for loading a module without calling it.
     fn detached(now_ms: i64, deadline: CpuDeadline) -> Self {
         Self {
             context: Context::ReadOnly,
@@ -132,10 +132,10 @@ impl Session {
         self.with(|state| state.deadline)
     }
 
-    /// Records an effect.
+    /// Records an effect for the service to execute after the call.
     ///
     /// # Errors
-    /// The text of an exception if the script exceeds the limits of effects.
+    /// Returns an exception message if the script exceeds the limit on the number or size of effects.
     fn push_effect(&self, effect: Effect) -> Result<(), String> {
         self.with(|state| {
             if state.effects.len() >= limits::EFFECTS {
@@ -154,29 +154,30 @@ impl Session {
     }
 }
 
-// The module of this process: compiled by its first call, and loaded by each one, or kept.
+// The single module that this process runs. The first call compiles it, and each call either loads it afresh or reuses
+// a cached interpreter.
 
-/// Modules by name, in the engine's compiled form.
+/// Compiled module bytecode, keyed by module name.
 type Bytecode = Bundle<&'static [(&'static str, &'static [u8])]>;
 
-/// The text of a module, and its compiled form once a call has needed it.
+/// A module's source, and its bytecode once a call has compiled it.
 ///
-/// A call that compiles leaves no trace in the interpreter that runs the module. So the first call has the same memory at its
-/// disposal as all later ones, here and on other nodes.
+/// Compilation happens in a separate interpreter and leaves nothing in the interpreter that runs the module. The first
+/// call therefore has the same amount of memory available as all later calls, on every node.
 #[derive(Default)]
 struct CompiledModule {
     text: String,
     bytecode: Option<Bytecode>,
-    /// Whether a call leaves the module as it was, so that the next one can use the same interpreter.
+    /// Whether calls leave the module's state unchanged, so that its interpreter can be reused.
     is_stateless: bool,
-    /// The interpreters of the last calls of a stateless module, one for each access to tables.
+    /// Cached interpreters for a stateless module, at most one per table access context.
     evaluated: Vec<EvaluatedModule>,
 }
 
 impl CompiledModule {
     fn new(text: String) -> Self {
-        // They change none of their own objects when they decide. Others might, and members vote them, so each of their calls has a
-        // new interpreter.
+        // The built-in constitutions never mutate their own objects during a call. Other modules, which members supply,
+        // might do so, and therefore get a new interpreter for every call.
         let is_stateless = text == DEFAULT_CONSTITUTION || is_earlier_constitution(&text);
         Self {
             text,
@@ -186,10 +187,10 @@ impl CompiledModule {
         }
     }
 
-    /// Declares the module in `ctx`. `compiler` is an interpreter that is not used for anything else.
+    /// Declares the module in `ctx`. `compiler` creates a separate interpreter that is used only for compilation.
     ///
     /// # Errors
-    /// [`Failure::Compile`] if the text is no module.
+    /// Returns [`Failure::Compile`] if the source is not a valid module.
     fn declare<'js>(
         &mut self,
         ctx: &Ctx<'js>,
@@ -199,7 +200,8 @@ impl CompiledModule {
         let is_compiled = |bytecode: &Bytecode| bytecode.iter().any(|(compiled, _)| *compiled == name);
         let mut bytecode = match self.bytecode {
             Some(bytecode) if is_compiled(&bytecode) => bytecode,
-            // Ballots of several members can have one text. Stack traces show whose it is.
+            // Several members' ballots can share the same source. Recompile under the new name, so that stack traces
+            // identify the right ballot.
             Some(_) => return declare_text(ctx, name, &self.text),
             None => *self.bytecode.insert(compile(&compiler()?, name, &self.text)?),
         };
@@ -207,7 +209,8 @@ impl CompiledModule {
     }
 }
 
-/// Compiles a module. The result lives as long as the process, which has no other module.
+/// Compiles a module to bytecode. The result is leaked, which is acceptable because a process only ever runs one
+/// module.
 fn compile(compiler: &Interpreter, name: &str, text: &str) -> Result<Bytecode, Failure> {
     let bytecode = compiler.with(|ctx| {
         let module = declare_text(ctx, name, text)?;
@@ -217,10 +220,10 @@ fn compile(compiler: &Interpreter, name: &str, text: &str) -> Result<Bytecode, F
     Ok(Bundle(Box::leak(Box::new([module]))))
 }
 
-/// Compiles a module in the interpreter that will run it.
+/// Compiles a module from source in the interpreter that will run it.
 ///
 /// # Errors
-/// [`Failure::Compile`] if the text is no module.
+/// Returns [`Failure::Compile`] if the source is not a valid module.
 fn declare_text<'js>(ctx: &Ctx<'js>, name: &str, text: &str) -> Result<Module<'js, Declared>, Failure> {
     Module::declare(ctx.clone(), name, text)
         .catch(ctx)

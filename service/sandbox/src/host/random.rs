@@ -5,8 +5,8 @@ pub(super) struct Random([u64; 4]);
 
 impl Random {
     pub(super) fn new(seed: [u8; 32]) -> Self {
-        // Hashing avoids states with few set bits, from which the generator recovers slowly, and the all-zero state,
-        // from which it never does.
+        // Hash the seed to avoid states with few set bits, from which the generator recovers slowly, and the all-zero
+        // state, from which it never recovers.
         let mixed = crypto::sha256(&seed);
         let mut words = [0; 4];
         for (word, bytes) in words.iter_mut().zip(mixed.as_chunks::<8>().0) {

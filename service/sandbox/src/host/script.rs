@@ -1,4 +1,4 @@
-//! Runs one call, in a new interpreter unless the module is known to leave nothing behind.
+//! Runs a single call. Each call gets a new interpreter unless the module is known to be stateless.
 
 use std::{cell::Cell, ops::RangeInclusive, rc::Rc};
 
@@ -18,8 +18,8 @@ use super::{
     CallState, CompiledModule, Session, confine::CpuDeadline, crypto_checks, declare_text, globals, tables::Tables,
 };
 
-/// The available built-in objects. `performance` (a clock) and `WeakRef` (reveals garbage collection) are left out
-/// because they make results irreproducible.
+/// The JavaScript built-ins available to scripts. `performance` (a clock) and `WeakRef` (which exposes garbage
+/// collection) are omitted because they would make results non-deterministic.
 type Language = (
     Date,
     Eval,
@@ -32,7 +32,7 @@ type Language = (
     Promise,
 );
 
-/// Runs `call` of the module, whose state is new.
+/// Runs `call` against a fresh module state.
 pub(super) fn run(state: CallState, module: &mut CompiledModule, call: &Call) -> Result<Finished, Failure> {
     if module.is_stateless {
         return run_stateless(module, state, call);
@@ -48,7 +48,7 @@ pub(super) fn run(state: CallState, module: &mut CompiledModule, call: &Call) ->
     Ok(finish(&session, value))
 }
 
-/// Returns the result of a call, and leaves its state without tables and effects.
+/// Builds a call's result by taking the table writes and effects out of the session.
 fn finish(session: &Session, value: serde_json::Value) -> Finished {
     session.with(|state| {
         let tables = std::mem::replace(&mut state.tables, Tables::new(state.context, None));
@@ -60,9 +60,9 @@ fn finish(session: &Session, value: serde_json::Value) -> Finished {
     })
 }
 
-/// Runs a call in the interpreter of the last one with the same access to tables, if there is one.
+/// Runs a call of a stateless module, reusing the cached interpreter for the same table access context if there is one.
 fn run_stateless(module: &mut CompiledModule, state: CallState, call: &Call) -> Result<Finished, Failure> {
-    // Stack traces contain the name of the module.
+    // The module name must match too, because it appears in stack traces.
     let fits = |kept: &EvaluatedModule| kept.limits == call.limits && kept.name == call.module_name;
     let at = module.evaluated.iter().position(|kept| kept.access == call.context);
     let kept = at.map(|at| module.evaluated.swap_remove(at)).filter(fits);
@@ -76,8 +76,9 @@ fn run_stateless(module: &mut CompiledModule, state: CallState, call: &Call) -> 
     let value = evaluated.call(call)?;
     let has_read_little = evaluated.has_read_little(call);
     let finished = finish(&evaluated.session, value);
-    // After a failure or a large call the next one has a new interpreter. Otherwise the next one frees what this one has left in
-    // cycles before it needs much itself, so it has the same memory at its disposal whatever was decided before.
+    // Discard the interpreter after a failed or large call. Otherwise cache it with a low GC threshold, so that the
+    // next call frees this call's cyclic garbage early. The memory available to a call then does not depend on previous
+    // calls.
     if has_read_little {
         let runtime = evaluated.interpreter.context.runtime();
         runtime.set_gc_threshold(limits::KEPT_HEAP_BYTES);
@@ -86,14 +87,14 @@ fn run_stateless(module: &mut CompiledModule, state: CallState, call: &Call) -> 
     Ok(finished)
 }
 
-/// A module in an interpreter that is used for several calls.
+/// A loaded module together with an interpreter that is reused across calls.
 pub(super) struct EvaluatedModule {
     name: String,
-    /// The globals depend on it.
+    /// The table access context, which determines the installed globals.
     access: crate::Context,
     limits: RuntimeLimits,
     session: Session,
-    // The objects are dropped before their interpreter.
+    // Field order matters: the JavaScript objects must be dropped before their interpreter.
     host: Persistent<Object<'static>>,
     exports: Persistent<Object<'static>>,
     interpreter: Interpreter,
@@ -117,7 +118,7 @@ impl EvaluatedModule {
         })
     }
 
-    /// Prepares the next call.
+    /// Resets the session state for the next call.
     fn begin(&self, state: CallState) {
         self.session.with(|current| {
             *current = CallState {
@@ -146,11 +147,12 @@ impl EvaluatedModule {
     }
 }
 
-/// A JavaScript runtime with its limits and its only context.
+/// A JavaScript runtime with resource limits and a single context.
 pub(super) struct Interpreter {
     context: Context,
     deadline: Rc<Cell<CpuDeadline>>,
-    /// Set once the engine was interrupted. A script can catch the exception, but not reset this.
+    /// Set once the deadline has interrupted the engine. A script can catch the resulting exception, but cannot clear
+    /// this flag.
     interrupted: Rc<Cell<bool>>,
 }
 
@@ -175,12 +177,12 @@ impl Interpreter {
         })
     }
 
-    /// Runs `work` without the globals of a call.
+    /// Runs `work` in the interpreter without installing the per-call globals.
     pub(super) fn with<T>(&self, work: impl FnOnce(&Ctx<'_>) -> T) -> T {
         self.context.with(|ctx| work(&ctx))
     }
 
-    /// Installs the globals and runs `work` with the object of their host functions.
+    /// Installs the globals and runs `work`, passing it the object of host functions.
     fn run<T>(
         &self,
         session: &Session,
@@ -192,7 +194,8 @@ impl Interpreter {
         })
     }
 
-    /// Runs `work`. A script over its deadline fails with the time limit, whatever its result.
+    /// Runs `work` under the session's deadline. If the deadline is exceeded, fails with a time limit error regardless
+    /// of the result.
     fn run_limited<T>(
         &self,
         session: &Session,
@@ -247,7 +250,7 @@ fn arguments<'js>(ctx: &Ctx<'js>, values: &[serde_json::Value]) -> rquickjs::Res
 }
 
 fn to_json<'js>(ctx: &Ctx<'js>, value: Value<'js>, function: &str) -> Result<serde_json::Value, Failure> {
-    // A promise is truthy whatever it resolves to: an asynchronous `false` would count as a yes.
+    // Reject promises, because they are always truthy: an async function that returns `false` would count as a yes.
     if value.is_promise() {
         return Err(Failure::threw(format!(
             "TypeError: {function} returned a promise, and nobody waits for it here"
@@ -305,11 +308,11 @@ fn shortened(mut text: String, most: usize) -> String {
     text
 }
 
-/// The functions that a constitution must export, with their numbers of parameters.
+/// The functions that a constitution must export, with the allowed parameter counts.
 const EXPORTS: [(&str, RangeInclusive<usize>); 3] = [("validate", 1..=1), ("resolve", 3..=4), ("apply", 2..=2)];
 
-/// Checks that `text` is a module with the exports of a constitution. It is loaded in an interpreter of its own,
-/// isolated from the calling script.
+/// Checks that `text` is a module with the exports that a constitution requires. The module is loaded in a separate
+/// interpreter, isolated from the calling script.
 fn check_constitution(text: &str, now_ms: i64, deadline: CpuDeadline) -> Result<(), String> {
     let session = Session::new(CallState::detached(now_ms, deadline));
     let interpreter = Interpreter::new(&session, RuntimeLimits::BASE).map_err(|failure| format!("{failure:?}"))?;

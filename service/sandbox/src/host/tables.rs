@@ -1,4 +1,4 @@
-//! The tables as seen by a script: the service's records, cached, with the script's own writes on top.
+//! A script's view of the tables: a cache of the service's records, overlaid with the script's own writes.
 
 use std::collections::BTreeMap;
 
@@ -10,26 +10,26 @@ use crate::{
 
 use super::channel::Pipe;
 
-/// Key and value of each entry.
+/// A table's entries as key-value pairs.
 type Entries<'a> = Vec<(&'a [u8], &'a [u8])>;
-/// Table, key and value of a write; `None` removes the key.
+/// A write as `(table, key, value)`. A value of `None` removes the key.
 pub(super) type Write = (String, Blob, Option<Blob>);
 
-/// The exception of a table function.
+/// An error from a table operation, which is thrown as a JavaScript exception.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Refusal {
-    /// `TypeError`: not allowed in this context.
+    /// Thrown as a `TypeError`. The operation is not allowed in this context.
     Type(String),
-    /// `Error`.
+    /// Thrown as a plain `Error`.
     Other(String),
 }
 
-/// The tables of one call.
+/// The table cache, pending writes and quota counters for a single call.
 pub(super) struct Tables {
     context: Context,
     pipe: Option<Pipe>,
     tables: BTreeMap<String, Table>,
-    /// Answers that came with the call.
+    /// Responses that the service prefetched and sent along with the call.
     known: Vec<(Question, ToHost)>,
     reads: usize,
     read_bytes: usize,
@@ -59,13 +59,13 @@ impl Tables {
         }
     }
 
-    /// Takes answers that came with the call. They count as read once the script has asked for them, so its limits are the
-    /// same without them.
+    /// Stores the prefetched responses that arrived with the call. They count towards the read limits only when the
+    /// script requests them, so prefetching does not affect the limits.
     pub(super) fn know(&mut self, known: Vec<(Question, ToHost)>) {
         self.known = known;
     }
 
-    /// Returns the number of bytes that the call has read.
+    /// Returns the total size of the keys and values that the call has read, in bytes.
     pub(super) fn cached_bytes(&self) -> usize {
         let entries = self.tables.values().flat_map(|table| &table.cached);
         entries
@@ -73,7 +73,7 @@ impl Tables {
             .sum()
     }
 
-    /// Rejects names with a reserved prefix, except those of known groups of tables.
+    /// Rejects table names with a reserved prefix, except for internal and governance tables.
     pub(super) fn check_name(table: &str) -> Result<(), Refusal> {
         reserved_prefix(table).map_or(Ok(()), |prefix| {
             Err(Refusal::Other(format!(
@@ -268,7 +268,7 @@ impl Tables {
         Ok(answer)
     }
 
-    /// Adds to the number of bytes read. Over the limit, all later reads fail too.
+    /// Adds `bytes` to the total read by this call. Once the limit is exceeded, all later reads also fail.
     fn count(&mut self, bytes: usize) -> Result<(), Refusal> {
         self.read_bytes = self.read_bytes.saturating_add(bytes);
         if self.read_bytes <= limits::READ_BYTES {

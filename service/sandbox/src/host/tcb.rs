@@ -2,11 +2,11 @@
 
 use rquickjs::{Ctx, Object};
 
-/// Minimum TCB versions of a node, as in CCF's table `nodes.snp.tcb_versions`. The fields are ordered by name.
+/// Minimum TCB versions for a node, as stored in CCF's `nodes.snp.tcb_versions` table. The fields are sorted by name.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct TcbPolicy {
     boot_loader: u8,
-    /// From Turin on.
+    /// FMC firmware version. Present only on Turin and later CPUs.
     fmc: Option<u8>,
     hexstring: String,
     microcode: u8,
@@ -14,17 +14,17 @@ pub(super) struct TcbPolicy {
     tee: u8,
 }
 
-/// Families of processors (AMD CPUID specification, `Fn0000_0001_EAX`).
+/// AMD CPU family numbers (AMD CPUID specification, `Fn0000_0001_EAX`).
 const MILAN_AND_GENOA: u32 = 0x19;
 
 const TURIN: u32 = 0x1a;
 
 impl TcbPolicy {
-    /// Parses a `TCB_VERSION`, whose layout depends on the processor family in `cpuid` (SEV-SNP ABI specification).
-    /// Both are big-endian hexadecimal.
+    /// Parses a `TCB_VERSION`, whose layout depends on the CPU family in `cpuid` (SEV-SNP ABI specification). Both
+    /// arguments are big-endian hex strings.
     ///
     /// # Errors
-    /// The text of an exception.
+    /// Returns a message to throw as an exception in the script.
     pub(super) fn of(cpuid: &str, version: &str) -> Result<Self, String> {
         let bytes: [u8; 8] = digits("TCB version", version)?;
         let hexstring = version.to_ascii_lowercase();
@@ -80,7 +80,7 @@ fn digits<const N: usize>(name: &str, text: &str) -> Result<[u8; N], String> {
         .map_err(|_| format!("{name} {text:?} must be {} hexadecimal digits", 2 * N))
 }
 
-/// Returns the sum of base family and extended family.
+/// Returns the CPU family, which is the sum of the base and extended family fields in `cpuid`.
 fn family(cpuid: u32) -> u32 {
     ((cpuid >> 8) & 0xf) + ((cpuid >> 20) & 0xff)
 }

@@ -1,4 +1,4 @@
-//! One script host process.
+//! Manages a single script host child process.
 
 use std::{
     io::BufReader,
@@ -20,11 +20,11 @@ use crate::{
     wire::{self, FromHost, PROTOCOL},
 };
 
-/// Time in which a new process must send its greeting.
+/// Time within which a new script host must send its greeting.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
-/// CPU time between the engine's own interrupt and the kill of the process.
+/// Additional CPU time that a script host gets after the engine's own interrupt, before the process is killed.
 const KILL_GRACE: Duration = Duration::from_millis(25);
-/// Signals that a script can cause, by a fault in the engine or a resource limit: ILL, TRAP, ABRT, BUS, FPE, SEGV,
+/// Signals that a script can cause through an engine fault or a resource limit: ILL, TRAP, ABRT, BUS, FPE, SEGV and
 /// XCPU. All other signals come from outside the process.
 const SCRIPT_SIGNALS: [i32; 7] = [4, 5, 6, 7, 8, 11, 24];
 
@@ -34,13 +34,14 @@ pub(super) struct ScriptHost {
     watchdog: Arc<Shared>,
     to: ChildStdin,
     from: BufReader<ChildStdout>,
-    /// Text of the only module that this process runs.
+    /// Source of the only module that this process runs, or `None` before the first call.
     module: Option<Arc<str>>,
     last_questions: LastQuestions,
     /// See [`PoolOptions::patience`].
     patience: Duration,
     clock: CpuClock,
-    /// CPU time after the last call, and so before the next one; `None` before the first, or if it cannot be measured.
+    /// Total CPU time of the process at the end of the last call, which is the baseline for the next call. `None`
+    /// before the first call, or if it cannot be measured.
     cpu_time: Option<Duration>,
     usable: bool,
 }
@@ -72,11 +73,11 @@ impl ScriptHost {
         }
     }
 
-    /// Runs one call within the rest of `budget`, and subtracts the time that the call used. Its module is the same for all
-    /// calls of this process.
+    /// Runs a call within the remaining `budget`, and deducts the time that the call used. All calls to the same
+    /// process must use the same module.
     ///
     /// # Errors
-    /// All errors of a call except [`ScriptError::Busy`].
+    /// Can return any [`ScriptError`] except [`ScriptError::Busy`].
     pub(super) fn run(
         &mut self,
         call: &Call,
@@ -121,27 +122,30 @@ impl ScriptHost {
         Err(error)
     }
 
-    /// Returns the text of the module that this process has run, if any.
+    /// Returns the source of the module that this process has run, if any.
     pub(super) fn module(&self) -> Option<&Arc<str>> {
         self.module.as_ref()
     }
 
-    /// Returns the CPU time so far; that of a replacement if it cannot be measured.
+    /// Returns the process's total CPU time. If that cannot be measured, returns the replacement threshold so that the
+    /// process is retired.
     pub(super) fn cpu_time(&self) -> Duration {
         self.cpu_time.unwrap_or(limits::CPU_BEFORE_REPLACEMENT)
     }
 
-    /// Whether the process can take another call.
+    /// Returns whether the process can accept another call.
     pub(super) fn is_usable(&self) -> bool {
         self.usable
     }
 
-    /// Whether the process has not ended by itself, or by a signal from outside.
+    /// Returns whether the process is still alive, meaning that it has neither exited nor been killed by an external
+    /// signal.
     pub(super) fn is_running(&self) -> bool {
         matches!(lock(&self.process).try_wait(), Ok(None))
     }
 
-    /// Returns the error of a call that got no valid answer. A kill by the watchdog explains whatever else went wrong.
+    /// Returns the error for a call that produced no valid response. A kill by the watchdog takes precedence over any
+    /// other cause.
     fn failure(&self, killed: Option<KillReason>, violation: Option<String>) -> ScriptError {
         match (killed, violation) {
             (Some(KillReason::TimeLimit), _) => ScriptError::TimeLimit,
@@ -161,8 +165,8 @@ impl ScriptHost {
         }
     }
 
-    /// Tells a crash caused by the script, which counts as its failure, from a kill from outside, which decides
-    /// nothing.
+    /// Classifies an unexpected exit. A crash caused by the script counts as the script's failure, whereas an external
+    /// kill is a retryable service error.
     fn crash(&self) -> ScriptError {
         let status = self.exit_status();
         match status.and_then(|status| status.signal()) {
@@ -173,7 +177,8 @@ impl ScriptHost {
         }
     }
 
-    /// Returns the exit status of a process that has closed its pipes; its exit follows within milliseconds.
+    /// Waits briefly for the exit status of a process that has closed its pipes. Such a process exits within
+    /// milliseconds.
     fn exit_status(&self) -> Option<ExitStatus> {
         for _ in 0..50 {
             if let Ok(Some(status)) = lock(&self.process).try_wait() {
@@ -191,8 +196,8 @@ impl Drop for ScriptHost {
     }
 }
 
-/// Returns the time that a call used: its CPU time, rounded up by the error of that measurement, but no more than the
-/// wall-clock time.
+/// Returns the time to charge for a call: its CPU time plus the measurement error, capped at the elapsed wall-clock
+/// time.
 fn time_used(elapsed: Duration, before: Option<Duration>, after: Option<Duration>) -> Duration {
     let cpu = before
         .zip(after)
@@ -210,10 +215,11 @@ fn spawn(options: &PoolOptions, watchdog: Arc<Shared>) -> Result<ScriptHost, Scr
         .args(&options.args)
         .env_clear()
         .env("TZ", "UTC0")
-        // The allocator's default reservation exceeds the address space limit of a script host.
+        // The allocator's default reservation would exceed a script host's address space limit.
         .env("MIMALLOC_ARENA_RESERVE", "64MiB")
         .current_dir("/")
-        // Ctrl-C must reach the node only: it shuts down gracefully and still needs its script hosts.
+        // Use a separate process group so that Ctrl-C reaches only the node, which still needs its script hosts during
+        // a graceful shutdown.
         .process_group(0)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())

@@ -2,13 +2,15 @@
 
 use std::{fs::File, os::unix::fs::FileExt, time::Duration};
 
-/// Unit of the times in that file: `USER_HZ` is 100 on all supported architectures.
+/// Unit of the times in `/proc/PID/stat`. `USER_HZ` is 100 on all supported architectures.
 pub(super) const TICK: Duration = Duration::from_millis(10);
 
-/// Bytes to read of that file, which has at most a thousand. The times are in the first 200.
+/// Number of bytes to read from `/proc/PID/stat`. The file is at most about 1,000 bytes long, and the CPU times are
+/// within the first 200.
 const STAT_BYTES: usize = 1024;
 
-/// Measures the CPU time of a process. The file stays open: it is read after each call, and many last less than a millisecond.
+/// Measures a process's CPU time. Keeps `/proc/PID/stat` open, because it is read after every call and many calls take
+/// less than a millisecond.
 pub(super) struct CpuClock(Option<File>);
 
 impl CpuClock {
@@ -16,8 +18,8 @@ impl CpuClock {
         Self(File::open(format!("/proc/{pid}/stat")).ok())
     }
 
-    /// Returns the CPU time that the process has used, accurate to two [`TICK`]s; `None` if the process is gone or the file
-    /// cannot be parsed.
+    /// Returns the CPU time that the process has used, accurate to two [`TICK`]s. Returns `None` if the process no
+    /// longer exists or its `stat` file cannot be parsed.
     pub(super) fn used(&self) -> Option<Duration> {
         let mut stat = [0; STAT_BYTES];
         let length = self.0.as_ref()?.read_at(&mut stat, 0).ok()?;
@@ -25,7 +27,8 @@ impl CpuClock {
     }
 }
 
-/// Adds fields 14 (`utime`) and 15 (`stime`). Field 2 is a name in parentheses that may contain any character.
+/// Returns the sum of fields 14 (`utime`) and 15 (`stime`) of a `stat` line. Field 2 is the process name in
+/// parentheses, which can contain any character.
 fn parse(stat: &str) -> Option<Duration> {
     let (_, fields) = stat.rsplit_once(')')?;
     let mut times = fields.split_ascii_whitespace().skip(11).map(str::parse::<u32>);

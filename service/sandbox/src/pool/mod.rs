@@ -19,10 +19,10 @@ use protocol::{LastQuestions, ProtocolError};
 use queue::Queue;
 use watchdog::Watchdog;
 
-/// Runs the service's side of one call against recorded output of a script host, without a process. For fuzzing.
+/// Runs the service's side of a call against recorded script host output, without starting a process. Used for fuzzing.
 ///
 /// # Errors
-/// As [`Pool`] for a host with this output.
+/// Returns the error that [`Pool`] would return for a script host with this output.
 pub fn run_recorded(call: &Call, host_output: &[u8], tables: &mut dyn Tables) -> Result<ScriptOutcome, ScriptError> {
     let mut from = host_output;
     let mut last = LastQuestions::default();
@@ -35,23 +35,23 @@ pub fn run_recorded(call: &Call, host_output: &[u8], tables: &mut dyn Tables) ->
     }
 }
 
-/// Script hosts and the queue in front of them.
+/// A pool of script hosts with a fair queue.
 ///
-/// The queue is fair: it runs one script of each caller at a time, and picks callers round robin. A caller that fills
-/// it with endless loops therefore delays another by at most one of them.
+/// The queue runs at most one script per caller at a time, and picks callers round robin. A caller that floods the
+/// queue with endless loops therefore delays another caller by at most one script.
 pub struct Pool {
     options: PoolOptions,
     queue: Queue,
-    /// Idle hosts, the most recently used last.
+    /// Idle script hosts, with the most recently used last.
     idle: Mutex<Vec<ScriptHost>>,
     watchdog: Watchdog,
 }
 
 impl Pool {
-    /// Creates a pool and starts its first host, which checks the program.
+    /// Creates a pool and starts its first script host, which verifies that the program works.
     ///
     /// # Errors
-    /// [`ScriptError::Host`] if the program cannot be started or is not a script host.
+    /// Returns [`ScriptError::Host`] if the program cannot be started or is not a script host.
     pub fn new(options: PoolOptions) -> Result<Self, ScriptError> {
         let watchdog = Watchdog::start()?;
         let first = ScriptHost::start(&options, &watchdog)?;
@@ -64,13 +64,16 @@ impl Pool {
         })
     }
 
-    /// Returns an idle host that has run this module and no other, else an unused one, else a new one.
+    /// Returns a script host for `module`. Prefers an idle host that has already run this module, then an unused host,
+    /// and otherwise starts a new one.
     fn acquire_host(&self, module: &Arc<str>) -> Result<ScriptHost, ScriptError> {
         let reused = {
             let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
-            // Log rotation may send SIGHUP to all processes of a service, and a machine without memory kills some.
+            // Idle hosts may have been killed, for example by a SIGHUP from log rotation or by the out-of-memory
+            // killer.
             idle.retain(ScriptHost::is_running);
-            // Callers share the text of a constitution, and comparing it would take longer than some calls.
+            // Compare pointers first. Callers share the constitution's source, and comparing its contents would take
+            // longer than some calls.
             let is_same = |own: &Arc<str>| Arc::ptr_eq(own, module) || own == module;
             let same = idle.iter().rposition(|host| host.module().is_some_and(is_same));
             same.or_else(|| idle.iter().rposition(|host| host.module().is_none()))
@@ -79,9 +82,10 @@ impl Pool {
         reused.map_or_else(|| ScriptHost::start(&self.options, &self.watchdog), Ok)
     }
 
-    /// Returns a host to the pool, unless it has used its CPU time. If the pool has too many, it drops the least recently used
-    /// one, those of short modules first: each member can send a ballot of its own, and loading the constitution again takes
-    /// longer than running most ballots.
+    /// Returns a script host to the pool, unless it has used up its CPU time.
+    ///
+    /// If there are too many idle hosts, evicts the least recently used, preferring hosts with short modules. Every
+    /// member can submit a different ballot, and reloading the constitution takes longer than running most ballots.
     fn release_host(&self, host: ScriptHost) {
         if host.cpu_time() >= limits::CPU_BEFORE_REPLACEMENT {
             return;
@@ -122,28 +126,28 @@ impl Engine for Pool {
     }
 }
 
-/// The program that a [`Pool`] starts its hosts from, and the limits of its queue.
+/// Configuration for a [`Pool`]: the script host program and the queue limits.
 #[derive(Clone, Debug)]
 pub struct PoolOptions {
-    /// The service's binary.
+    /// Path of the service's executable.
     pub program: PathBuf,
-    /// The arguments with which that binary runs as a script host.
+    /// Arguments that make `program` run as a script host.
     pub args: Vec<OsString>,
-    /// Limit of scripts that run concurrently.
+    /// Maximum number of scripts that run concurrently.
     pub size: usize,
-    /// Limit of queued scripts, all callers together.
+    /// Maximum number of queued scripts across all callers.
     pub max_queued: usize,
-    /// Limit of queued scripts of one caller.
+    /// Maximum number of queued scripts per caller.
     pub max_queued_per_caller: usize,
     /// Time after which a queued script fails with [`ScriptError::Busy`].
     pub queue_timeout: Duration,
-    /// Wall-clock time that each call has beyond ten times its CPU time. A call that the machine gives less CPU time by then fails
-    /// with [`ScriptError::Starved`].
+    /// Wall-clock time that a call is allowed in addition to ten times its CPU budget. If the call has not received its
+    /// full CPU budget by then, it fails with [`ScriptError::Starved`].
     pub patience: Duration,
 }
 
 impl PoolOptions {
-    /// Returns the default options for a program and the arguments that make it a script host.
+    /// Creates default options for `program`, which runs as a script host when started with `args`.
     pub fn new(program: impl Into<PathBuf>, args: impl IntoIterator<Item = OsString>) -> Self {
         Self {
             program: program.into(),

@@ -1,4 +1,5 @@
-//! The service's side of the pipe protocol ([`wire`]) for one call. All input from the host is untrusted and checked.
+//! The service's side of the pipe protocol ([`wire`]) for a single call. All input from the script host is untrusted
+//! and is validated.
 
 use std::{
     io::{self, ErrorKind, Read, Write},
@@ -11,25 +12,28 @@ use crate::{
     wire::{self, Blob, CallToHost, Failure, Finished, FromHost, Question, ToHost},
 };
 
-/// Why a call got no answer.
+/// The reason why a script host did not return a result.
 pub(super) enum ProtocolError {
-    /// The host closed its pipes.
+    /// The script host closed its pipes.
     Closed,
-    /// The host sent something that no correct script host sends.
+    /// The script host sent a message that a correct implementation never sends.
     Violation(String),
 }
 
-/// Sends the module that all later calls of this host use.
+/// Sends the script host the module that all of its subsequent calls use.
 pub(super) fn send_module(to: &mut impl Write, text: &str) -> Result<(), ProtocolError> {
     Ok(wire::send(to, &ToHost::Module(text.to_owned()))?)
 }
 
-/// The questions of the last call. The next one about the same proposal will ask them too, and gets the present answers with
-/// the call: waiting for each other costs both processes more than most answers do. A question that is not asked after all
-/// counts only as a read of the transaction.
+/// The table requests made by the previous call, remembered for prefetching.
+///
+/// The next call on the same proposal will make the same requests, so it is sent the current responses up front. A
+/// round trip costs both processes more than most responses do. If a prefetched response goes unused, its only effect
+/// is an extra read in the transaction.
 #[derive(Default)]
 pub(super) struct LastQuestions {
-    /// Function, access and seed of the calls. The seed is that of the proposal.
+    /// The function, table access context and seed that the remembered requests belong to. The seed identifies the
+    /// proposal.
     subject: Option<(String, Context, [u8; 32])>,
     questions: Vec<Question>,
 }
@@ -43,7 +47,8 @@ impl LastQuestions {
         }
     }
 
-    /// Remembers a question whose answer had so many bytes. Scripts choose the length of both.
+    /// Remembers a request whose response was `bytes` long, unless the two are too large together. Scripts control the
+    /// size of both.
     fn note(&mut self, question: Question, bytes: usize) {
         let length = match &question {
             Question::Get { table, key } => table.len() + key.0.len(),
@@ -55,7 +60,7 @@ impl LastQuestions {
         }
     }
 
-    /// Returns the present answers, except those that have become long.
+    /// Returns the current responses to the remembered requests, omitting any that have grown too large.
     fn answers(&self, tables: &mut dyn Tables) -> Vec<(&Question, ToHost)> {
         let mut answers = Vec::new();
         for question in &self.questions {
@@ -76,7 +81,8 @@ impl LastQuestions {
     }
 }
 
-/// Sends a call of the module that the host has, serves the host's requests, and returns its validated answer.
+/// Sends a call to a script host that already has the module, serves the host's requests and returns its validated
+/// result.
 pub(super) fn run_call(
     to: &mut impl Write,
     from: &mut impl Read,
@@ -110,7 +116,7 @@ pub(super) fn run_call(
     }
 }
 
-/// Serves the requests of one call and enforces their limits.
+/// Serves a script host's requests during one call and enforces the per-call limits.
 struct Requests {
     context: Context,
     reads: usize,
@@ -171,7 +177,7 @@ impl Requests {
         }
     }
 
-    /// Checks context, number and size of certificate requests. Their content is checked by the issuer.
+    /// Checks the context, number and size of certificate requests. The issuer validates their content.
     fn check_certificate(&mut self, wanted: &CertificateRequest) -> Result<(), ProtocolError> {
         self.certificates += 1;
         if self.context != Context::Apply {
@@ -183,7 +189,7 @@ impl Requests {
         Ok(())
     }
 
-    /// Sends a table in pages, which keeps frames below their size limit.
+    /// Sends a table's entries in pages, to keep each frame below the size limit.
     fn list(&mut self, to: &mut impl Write, entries: Vec<(Vec<u8>, Vec<u8>)>) -> Result<(), ProtocolError> {
         if !self.count(entries.iter().map(|(key, value)| key.len() + value.len()).sum()) {
             return Ok(wire::send(to, &ToHost::TooMuch)?);
@@ -213,7 +219,7 @@ impl Requests {
         )?)
     }
 
-    /// Adds to the number of bytes read; returns whether it is within the limit.
+    /// Adds `bytes` to the total read by this call, and returns whether the total is within the limit.
     fn count(&mut self, bytes: usize) -> bool {
         self.bytes = self.bytes.saturating_add(bytes);
         self.bytes <= limits::READ_BYTES
@@ -299,7 +305,7 @@ mod tests {
         }
     }
 
-    /// Returns the violation that the pool finds in a host's messages.
+    /// Returns the protocol violation, if any, that the pool detects in the given script host messages.
     fn violation_in(context: Context, messages: &[FromHost]) -> Option<String> {
         let mut from = Vec::new();
         let mut to = Vec::new();
@@ -319,7 +325,7 @@ mod tests {
         }
     }
 
-    /// It has some 100 kB in a constitution, and a host keeps it.
+    /// A constitution's source is around 100 kB, so the script host caches it instead of receiving it with every call.
     #[test]
     fn a_call_does_not_repeat_the_text_of_its_module() {
         let mut to = Vec::new();

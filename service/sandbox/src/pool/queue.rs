@@ -1,4 +1,5 @@
-//! A bounded queue that schedules scripts fairly: one at a time for each caller, callers in round-robin order.
+//! A bounded queue that schedules scripts fairly. Each caller runs one script at a time, and callers are served round
+//! robin.
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
@@ -9,7 +10,7 @@ use std::{
 use super::PoolOptions;
 use crate::ScriptError;
 
-/// Grants a bounded number of permits.
+/// A fair queue that grants a limited number of permits to run scripts.
 pub(super) struct Queue {
     state: Mutex<QueueState>,
     changed: Condvar,
@@ -20,18 +21,18 @@ pub(super) struct Queue {
 
 struct QueueState {
     free_permits: usize,
-    /// Callers with a permit.
+    /// Callers that currently hold a permit.
     running: HashSet<String>,
-    /// Ids of queued requests, by caller.
+    /// IDs of the queued requests, by caller.
     queued: HashMap<String, VecDeque<u64>>,
     /// The callers in `queued`, in scheduling order.
     round_robin: VecDeque<String>,
-    /// Requests whose permit is granted and whose thread has not woken up yet.
+    /// Requests that have been granted a permit but whose thread has not woken up yet.
     granted: HashSet<u64>,
     next_id: u64,
 }
 
-/// The right to run one script. Dropping it releases it.
+/// Permission to run one script. Released on drop.
 pub(super) struct Permit<'q> {
     queue: &'q Queue,
     caller: String,
@@ -55,10 +56,10 @@ impl Queue {
         }
     }
 
-    /// Blocks until `caller` gets a permit.
+    /// Blocks until `caller` is granted a permit.
     ///
     /// # Errors
-    /// [`ScriptError::Busy`] if the queue is full or the timeout expires.
+    /// Returns [`ScriptError::Busy`] if the queue is full or the timeout expires.
     pub(super) fn acquire(&self, caller: &str) -> Result<Permit<'_>, ScriptError> {
         let deadline = Instant::now() + self.timeout;
         let mut state = self.lock();
@@ -112,7 +113,7 @@ impl Queue {
 }
 
 impl QueueState {
-    /// Grants free permits to queued callers that run nothing.
+    /// Grants the free permits to queued callers that have no running script.
     fn grant_permits(&mut self) {
         while self.free_permits > 0 {
             let Some(at) = self
@@ -139,7 +140,7 @@ impl QueueState {
         }
     }
 
-    /// Removes a request that was not granted.
+    /// Removes a request from the queue before it has been granted a permit.
     fn cancel(&mut self, caller: &str, id: u64) {
         let Some(own) = self.queued.get_mut(caller) else { return };
         own.retain(|other| *other != id);

@@ -1,4 +1,4 @@
-//! Kills processes that exceed their time limit, and reaps killed ones.
+//! Kills script hosts that exceed their time limit, and reaps killed processes.
 
 use std::{
     collections::HashMap,
@@ -12,26 +12,26 @@ use std::{
 use super::cpu_time::{CpuClock, TICK};
 use crate::ScriptError;
 
-/// Limit of a process's wall-clock time, as a multiple of its CPU time limit.
+/// A process's wall-clock limit, as a multiple of its CPU time limit.
 const WALL_CLOCK_FACTOR: u32 = 10;
 
 /// Interval at which killed processes are polled for their exit.
 const REAP_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Pause before the watchdog runs again after a panic.
+/// Delay before the watchdog loop restarts after a panic.
 const RESTART_PAUSE: Duration = Duration::from_millis(100);
 
 /// A child process that both its owner and the watchdog may kill.
 pub(super) type Process = Arc<Mutex<Child>>;
 
-/// A thread that kills each guarded process at its deadline. That closes the process's pipes, so neither a blocked read
-/// nor a blocked write outlives the deadline.
+/// A thread that kills each guarded process at its deadline. Killing a process closes its pipes, so no blocked read or
+/// write outlives the deadline.
 pub(super) struct Watchdog {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
 }
 
-/// State shared by the thread and the owners of processes.
+/// State shared between the watchdog thread and the owners of the guarded processes.
 #[derive(Default)]
 pub(super) struct Shared {
     state: Mutex<WatchdogState>,
@@ -42,9 +42,9 @@ pub(super) struct Shared {
 struct WatchdogState {
     guarded: HashMap<u64, Guarded>,
     next_id: u64,
-    /// When the thread wakes up by itself; `None` if it waits for a change.
+    /// When the watchdog thread next wakes up on a timer, or `None` if it is waiting only for a notification.
     wakeup: Option<Instant>,
-    /// Killed processes that are not reaped yet. They run at a low priority, so their exit may take a while.
+    /// Killed processes that have not been reaped yet. They run at low priority, so they can take a while to exit.
     killed: Vec<Process>,
     stop: bool,
 }
@@ -56,11 +56,12 @@ struct Guarded {
     killed: Option<KillReason>,
 }
 
-/// Time limit of a process.
+/// The time limit for a guarded process.
 enum Limit {
-    /// Wall-clock time; it has passed at the first check.
+    /// A wall-clock limit. The first check is scheduled at the deadline, so it always kills the process.
     WallClock,
-    /// `time` of CPU time beyond `before`, and wall-clock time until `latest`.
+    /// The process can use `time` of CPU time on top of the baseline `before`, and must finish by the wall-clock
+    /// deadline `latest`.
     Cpu {
         pid: u32,
         before: Option<Duration>,
@@ -69,16 +70,16 @@ enum Limit {
     },
 }
 
-/// The limit for which the watchdog killed a process.
+/// The reason why the watchdog killed a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum KillReason {
-    /// The process used up its time.
+    /// The process exceeded its time limit.
     TimeLimit,
-    /// The machine gave the process too little CPU time within the wall-clock limit.
+    /// The wall-clock deadline passed before the process had received its CPU time.
     Starved,
 }
 
-/// Keeps a process guarded until dropped.
+/// Keeps a process under the watchdog's time limit until this guard is dropped.
 pub(super) struct Guard {
     shared: Arc<Shared>,
     id: u64,
@@ -91,7 +92,7 @@ impl Watchdog {
             .name("script-watchdog".to_owned())
             .spawn({
                 let shared = Arc::clone(&shared);
-                // Without it, endless scripts would run for ever.
+                // Restart the watchdog after a panic, since otherwise endless scripts would never be killed.
                 move || {
                     while catch_unwind(AssertUnwindSafe(|| shared.run())).is_err() {
                         thread::sleep(RESTART_PAUSE);
@@ -105,14 +106,14 @@ impl Watchdog {
         })
     }
 
-    /// Returns the handle with which owners have their processes guarded and killed.
+    /// Returns the handle that process owners use to guard and kill their processes.
     pub(super) fn shared(&self) -> Arc<Shared> {
         Arc::clone(&self.shared)
     }
 }
 
 impl Guard {
-    /// Returns the reason if the watchdog killed the process.
+    /// Returns why the watchdog killed the process, or `None` if it has not.
     pub(super) fn kill_reason(&self) -> Option<KillReason> {
         self.shared
             .lock()
@@ -123,13 +124,13 @@ impl Guard {
 }
 
 impl Shared {
-    /// Kills a process after `time` on the wall clock, unless the guard is dropped first.
+    /// Kills `process` after `time` of wall-clock time, unless the returned guard is dropped first.
     pub(super) fn guard_wall_clock(self: &Arc<Self>, process: &Process, time: Duration) -> Guard {
         self.guard(process, Limit::WallClock, time)
     }
 
-    /// Kills a process once it has used `time` of CPU time since `before`, or has not been given that much within
-    /// [`WALL_CLOCK_FACTOR`] times as long and `patience`, unless the guard is dropped first.
+    /// Kills `process` once it has used `time` of CPU time beyond the baseline `before`, or after a wall-clock time of
+    /// [`WALL_CLOCK_FACTOR`] × `time` + `patience`. Dropping the returned guard cancels both limits.
     pub(super) fn guard_cpu(
         self: &Arc<Self>,
         process: &Process,
@@ -167,7 +168,8 @@ impl Shared {
         );
         let is_in_time = state.wakeup.is_some_and(|wakeup| wakeup <= next_check);
         drop(state);
-        // Most scripts end long before their first check. Waking the thread for each would take it longer than some run.
+        // Wake the watchdog thread only if it would otherwise miss the first check. Most scripts finish long before
+        // that check, and a wake-up costs more than running some scripts.
         if !is_in_time {
             self.changed.notify_one();
         }
@@ -177,7 +179,7 @@ impl Shared {
         }
     }
 
-    /// Kills a process. The watchdog's thread reaps it.
+    /// Kills a process and leaves it for the watchdog thread to reap.
     pub(super) fn kill(&self, process: &Process) {
         kill(process);
         self.lock().killed.push(Arc::clone(process));
@@ -203,7 +205,7 @@ impl Shared {
             };
         }
         for process in std::mem::take(&mut state.killed) {
-            // Fails only if the process is reaped already.
+            // `wait` fails only if the process has already been reaped.
             let _ = lock(&process).wait();
         }
     }
@@ -230,7 +232,7 @@ impl WatchdogState {
         }
     }
 
-    /// Returns the time until the next check; `None` if only a change of this state can require one.
+    /// Returns the time until the next check, or `None` if no check is due until the state changes.
     fn next_wakeup(&self, now: Instant) -> Option<Duration> {
         let running = self.guarded.values().filter(|guarded| guarded.killed.is_none());
         let check = running
@@ -246,7 +248,7 @@ impl WatchdogState {
 }
 
 impl Limit {
-    /// Returns the time of the next check, or the reason to kill the process now.
+    /// Returns when to check the process next, or the reason to kill it now.
     fn check(&self, now: Instant) -> Result<Instant, KillReason> {
         let Self::Cpu {
             pid,
@@ -257,7 +259,7 @@ impl Limit {
         else {
             return Err(KillReason::TimeLimit);
         };
-        // If the CPU time cannot be measured, the limit applies to the wall clock, where it has passed by now.
+        // If CPU time cannot be measured, apply the limit to wall-clock time, in which case it has already expired.
         let (Some(before), Some(so_far)) = (before, CpuClock::of(*pid).used()) else {
             return Err(KillReason::TimeLimit);
         };
@@ -272,13 +274,13 @@ impl Limit {
     }
 }
 
-/// Locks a process. Only the final reaping in [`Shared::run`] blocks while it holds this lock.
+/// Locks a process handle. Only the final reaping in [`Shared::run`] blocks while holding this lock.
 pub(super) fn lock(process: &Process) -> MutexGuard<'_, Child> {
     process.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn kill(process: &Process) {
-    // Fails only if the process has exited.
+    // `kill` fails only if the process has already exited.
     let _ = lock(process).kill();
 }
 

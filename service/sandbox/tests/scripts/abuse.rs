@@ -1,4 +1,4 @@
-//! Scripts that exceed their limits, in real child processes: they are killed, and other scripts are not affected.
+//! Tests that scripts exceeding their limits are killed without affecting other scripts. Uses real child processes.
 
 use std::{
     sync::mpsc,
@@ -12,7 +12,7 @@ use serde_json::json;
 
 use crate::common::{Memory, body, options, pool, run, threw};
 
-/// Runs an abusive script.
+/// Runs an abusive script, and checks that the pool still works afterwards.
 fn abuse(text: &str) -> Result<sandbox::ScriptOutcome, ScriptError> {
     let pool = pool();
     let mut budget = Budget::new(Duration::from_millis(300));
@@ -22,7 +22,7 @@ fn abuse(text: &str) -> Result<sandbox::ScriptOutcome, ScriptError> {
     result
 }
 
-/// Runs a script of member `m` with a budget that it does not exhaust, even on a busy machine.
+/// Runs a script as member `m`, with a budget that is large enough even on a busy machine.
 fn run_with_ample_time(pool: &Pool, call: &Call) -> Result<sandbox::ScriptOutcome, ScriptError> {
     pool.run(
         "m",
@@ -221,7 +221,7 @@ fn a_program_that_is_not_a_script_host_is_refused() {
     }
 }
 
-/// Reads the limits of a host, started as the service does it, from `/proc`.
+/// Starts a script host in the same way as the service, and reads its limits from `/proc`.
 #[test]
 fn a_host_has_no_privileges_and_low_limits() {
     let mut host = std::process::Command::new(env!("CARGO_BIN_EXE_script-host"))
@@ -284,29 +284,30 @@ fn ballots_do_not_displace_the_host_of_the_constitution() {
     assert!(is_kept, "{constitution} is none of {children}");
 }
 
-/// Log rotation may send SIGHUP to all processes of a service. Not here, since a process started with nohup ignores it.
+/// In production, log rotation may send SIGHUP to all of a service's processes. This test uses SIGTERM instead, because
+/// a process started with `nohup` ignores SIGHUP.
 #[test]
 fn idle_hosts_that_were_killed_are_replaced() {
     let pool = pool();
     run_with_ample_time(&pool, &body("return 1")).unwrap();
     let host = own_host();
     kill_process(host, Signal::TERM).unwrap();
-    // All its threads have ended then. The pool takes the status.
+    // Wait until all of the host's threads have exited, but leave its exit status for the pool to collect.
     waitid(WaitId::Pid(host), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT).unwrap();
     assert_eq!(run_with_ample_time(&pool, &body("return 1")).unwrap().value, json!(1));
 }
 
-/// Returns the only process that this thread has started.
+/// Returns the PID of this thread's only child process.
 fn own_host() -> Pid {
     own_children().trim().parse().ok().and_then(Pid::from_raw).unwrap()
 }
 
-/// Returns the process ids of the children of this thread.
+/// Returns the PIDs of this thread's child processes.
 fn own_children() -> String {
     std::fs::read_to_string(format!("/proc/self/task/{}/children", thread_id())).unwrap()
 }
 
-/// Returns the kernel's id of this thread.
+/// Returns this thread's kernel thread ID.
 fn thread_id() -> String {
     let link = std::fs::read_link("/proc/thread-self").unwrap();
     link.file_name().unwrap().to_str().unwrap().to_owned()
@@ -314,10 +315,10 @@ fn thread_id() -> String {
 
 #[test]
 fn signals_from_outside_are_not_the_scripts_fault() {
-    // Without the signals that a shell in the background ignores.
+    // Omit the signals that a shell running in the background ignores.
     for (signal, is_scripts_fault) in [("KILL", false), ("TERM", false), ("USR1", false), ("SEGV", true)] {
         let mut options = options();
-        // A shell that sends the greeting of a host, reads the start of the call, and kills itself.
+        // A mock script host that sends the greeting, reads the start of the call and kills itself.
         let script = format!(
             r#"printf '\0\0\0\030{{"Hello":{{"protocol":4}}}}'; head -c 4 >/dev/null; kill -{signal} $$; sleep 1"#
         );
@@ -330,7 +331,7 @@ fn signals_from_outside_are_not_the_scripts_fault() {
     }
 }
 
-/// Ctrl-C signals the process group of the node.
+/// Ctrl-C signals the node's whole process group, and must not reach the script hosts.
 #[test]
 fn a_host_has_its_own_process_group() {
     let mut options = options();

@@ -1,4 +1,4 @@
-//! The list of actions for programs.
+//! Keeps the action list that Rust code uses in sync with the constitution.
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -7,11 +7,11 @@ use sandbox::DEFAULT_CONSTITUTION;
 
 use super::common::{call, run};
 
-/// Returns the plain fields of each action. Functions have no JSON.
+/// A script that returns the data fields of each action. Functions are dropped in the conversion to JSON.
 const ASK: &str = "export function f() { return Object.fromEntries(ACTIONS); }";
 
-/// `crates/protocol/src/actions.json` has what `constitution/actions.js` says. Otherwise this writes the file again and fails, so the
-/// next run succeeds.
+/// Checks that `crates/protocol/src/actions.json` matches `constitution/actions.js`. If it does not, the test
+/// regenerates the file and fails, so that the next run passes.
 #[test]
 fn the_list_of_actions_is_current() {
     let answer = run(&call(&format!("{DEFAULT_CONSTITUTION}{ASK}"))).unwrap();

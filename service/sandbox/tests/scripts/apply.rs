@@ -1,4 +1,4 @@
-//! Writes and effects of `apply` in the shipped constitution, for each action.
+//! Tests the writes and effects that each action of the built-in constitution produces in `apply`.
 
 use sandbox::{Effect, ScriptError, TableWrite};
 use serde_json::{Value, json};
@@ -126,7 +126,7 @@ fn users_are_set_and_removed() {
     assert_eq!(consortium.raw("users.info", id.as_bytes()), None);
 }
 
-/// Gives a member an encryption key and activates it.
+/// Adds an active member with an encryption key and the given recovery role.
 fn recovery_member(consortium: &mut Consortium, id: &str, role: &str) {
     consortium.put(
         "members.info",
@@ -194,7 +194,7 @@ fn a_threshold_that_nobody_has_named_follows_the_holders() {
         .apply(&only("remove_member", json!({"member_id": "s"})))
         .unwrap();
     assert_eq!(threshold(&consortium), 1);
-    // Also a vote for the present number is one.
+    // A vote fixes the threshold even if it sets the current value.
     consortium
         .apply(&only("set_recovery_threshold", json!({"recovery_threshold": 1})))
         .unwrap();

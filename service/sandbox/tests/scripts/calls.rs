@@ -1,4 +1,4 @@
-//! The scripts' environment and its restrictions, in real child processes.
+//! Tests the script environment and its restrictions, using real child processes.
 
 use std::{thread, time::Duration};
 
@@ -48,7 +48,7 @@ fn exceptions_carry_reason_and_trace() {
     assert_eq!(threw(run(&body("throw 'é'.repeat(1e6)"))).chars().count(), 2049);
 }
 
-/// The ledger records traces, and so the lines of `prelude.js`.
+/// The ledger records stack traces, so the line numbers in `prelude.js` must not change.
 #[test]
 fn traces_name_the_lines_that_they_always_named() {
     let trace = |text: &str| match run(&body(text)) {
@@ -72,7 +72,7 @@ fn traces_name_the_lines_that_they_always_named() {
     }
 }
 
-/// A process compiles its module once, and each call loads that.
+/// A script host compiles its module once, and every call loads the cached bytecode.
 #[test]
 fn later_calls_of_a_module_are_like_the_first() {
     let pool = pool();
@@ -317,8 +317,8 @@ fn scripts_cannot_access_the_system() {
     );
 }
 
-/// A call leaves the interpreter of the shipped constitution to the next one with the same access to tables. With a further comment the
-/// text is unknown, so each call has a new interpreter.
+/// The built-in constitution's interpreter is reused by the next call with the same table access. Appending a comment
+/// makes the source unrecognised, so that each call gets a new interpreter for comparison.
 #[test]
 fn kept_interpreters_answer_like_new_ones() {
     let mut tables = Memory::default();
@@ -390,7 +390,8 @@ fn kept_interpreters_answer_like_new_ones() {
     assert!(!applied(9).writes.is_empty() && [applied(11), applied(13)] == [applied(9); 2]);
 }
 
-/// Otherwise a call could leave something to the next one in its interpreter.
+/// Mutable top-level state would leak from one call to the next, because the built-in constitution's interpreter is
+/// reused.
 #[test]
 fn the_shipped_constitution_has_only_constants() {
     let is_variable = |line: &&str| line.starts_with("let ") || line.starts_with("var ");

@@ -1,4 +1,5 @@
-//! Clean room policies, invitations, and the service's keys for clean rooms, in the shipped constitution.
+//! Tests the built-in constitution's actions for attestation policies, invitations and the keys that the service uses
+//! for clean rooms.
 
 use serde_json::{Value, json};
 
@@ -25,7 +26,7 @@ fn invitation(id: &str, change: &str, claims: Value) -> Value {
     json!({"invitationId": id, "type": change, "accountType": "microsoft", "claims": claims})
 }
 
-/// Applies an action; returns the error, if any.
+/// Applies an action and returns its error message, if any.
 fn failure(consortium: &mut Consortium, name: &str, args: Value) -> Option<String> {
     consortium.apply(&only(name, args)).err().map(|error| error.to_string())
 }
@@ -123,7 +124,7 @@ fn policies_with_wrong_arguments() {
 fn d15_claim_names_are_exactly_those_listed() {
     let (mut consortium, _) = consortium();
     for name in NAMES_OF_OBJECTS {
-        // Parsed from text, since the macro `json!` does not accept every name.
+        // Parse the claims from a string, because `json!` does not accept every name.
         let claims: Value = serde_json::from_str(&format!(r#"{{"{name}": "x"}}"#)).unwrap();
         for kind in ["snp-caci", "jwt", "snp-cvm"] {
             let args = policy("1234", "add", Some(json!(kind)), claims.clone());
@@ -163,7 +164,7 @@ fn d37_policies_cannot_be_empty() {
     }
 }
 
-/// Each case: the operation, its claims, and a claim's values afterwards.
+/// Each case lists the operation, its claims, a claim name and the expected values of that claim afterwards.
 #[test]
 fn policy_values_are_added_and_removed() {
     let (mut consortium, _) = consortium();

@@ -1,4 +1,4 @@
-//! `ccf.crypto`, TCB versions and runtime limits, in real child processes.
+//! Tests `ccf.crypto`, TCB version parsing and runtime limits, using real child processes.
 
 use std::time::Duration;
 
@@ -123,7 +123,7 @@ fn runtime_settings_return_their_previous_value() {
     );
 }
 
-/// Runs a script with a budget that does not run out before its memory, even on a busy machine.
+/// Runs a script with enough time to reach its memory limit first, even on a busy machine.
 fn run_with_ample_time(call: &Call) -> Result<ScriptOutcome, ScriptError> {
     pool().run(
         "member",

@@ -1,4 +1,4 @@
-//! Certificate requests and effects of `apply`, in real child processes.
+//! Tests the certificate requests and effects of `apply`, using real child processes.
 
 use sandbox::{
     Budget, Call, CertificateRequest, Context, Effect, Engine, RuntimeLimits, ScriptError, ScriptOutcome, Tables,
@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::common::{Memory, body, pool, run, run_in, threw};
 
-/// Answers certificate requests with a text, and refuses long validity periods.
+/// A mock issuer that returns placeholder certificates and rejects long validity periods.
 #[derive(Default)]
 struct TestIssuer {
     requests: Vec<CertificateRequest>,
@@ -162,7 +162,7 @@ fn the_seqno_of_the_latest_ledger_secret_comes_from_the_last_rekey() {
     };
     assert_eq!(latest(None), json!(1));
     assert_eq!(latest(Some(r#"{"next_version":4}"#)), json!(4));
-    // A rekey: the secret is used from the transaction after its own.
+    // After a rekey, the new secret is used from the following transaction onwards.
     assert_eq!(
         latest(Some(r#"{"previous_ledger_secret":{"encrypted_data":"x","version":1}}"#)),
         json!(8)
@@ -173,7 +173,7 @@ fn the_seqno_of_the_latest_ledger_secret_comes_from_the_last_rekey() {
 fn oversized_and_deeply_nested_effects_are_exceptions() {
     let big =
         "ccf.setJwtPublicSigningKeys('i', {}, 'x'.repeat(5e6)); ccf.setJwtPublicSigningKeys('i', {}, 'x'.repeat(5e6))";
-    // Such texts take some processors longer than a script may by default.
+    // On some CPUs, processing strings this large takes longer than the default time limit.
     let call = Call {
         limits: RuntimeLimits::MOST,
         ..apply(big)

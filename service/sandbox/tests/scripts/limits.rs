@@ -1,4 +1,5 @@
-//! Too large, too many or malformed certificates and keys in proposals: the error names the argument.
+//! Tests that oversized, excessive or malformed certificates and keys in proposals fail with an error that identifies
+//! the argument.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{MAX_CERTIFICATE_BYTES, MAX_CERTIFICATES, MAX_PEM_BYTES};
@@ -44,7 +45,7 @@ fn certificates_in_proposals_have_limits() {
             );
         }
     }
-    // A lone surrogate is valid JSON in JavaScript only, and no certificate.
+    // A lone surrogate is valid JSON only in JavaScript, and must be rejected as a certificate.
     let halved = only("set_user", json!({"cert": "HERE"}))
         .to_string()
         .replace("HERE", "\\ud800");

@@ -1,4 +1,4 @@
-//! Nodes, certificates and join policies in the shipped constitution.
+//! Tests the built-in constitution's actions for nodes, certificates and join policies.
 
 use sandbox::CertificateRequest;
 use serde_json::{Value, json};
@@ -15,7 +15,7 @@ fn failure(consortium: &mut Consortium, name: &str, args: Value) -> Option<Strin
     consortium.apply(&only(name, args)).err().map(|error| error.to_string())
 }
 
-/// Returns a service with a node that has requested a certificate.
+/// Returns a consortium with a node that has submitted a certificate signing request.
 fn with_node(status: &str) -> Consortium {
     let (mut consortium, _) = consortium();
     let node = json!({"certificate_signing_request": "CSR", "node_data": {"n": 1}, "status": status});
@@ -23,7 +23,7 @@ fn with_node(status: &str) -> Consortium {
     consortium
 }
 
-/// Returns the certificate request that the service got for a node.
+/// Returns the certificate request that the constitution made for a node, if any.
 fn endorsed(consortium: &Consortium, id: &str) -> Option<CertificateRequest> {
     let asked = consortium.raw("nodes.endorsed_certificates", id.as_bytes())?;
     Some(serde_json::from_str(&asked).unwrap())
@@ -513,8 +513,8 @@ fn minimum_tcb_versions_are_stored_by_processor() {
     assert_eq!(consortium.get("nodes.snp.tcb_versions", CPU), Value::Null);
 }
 
-/// Applies each action twice and checks another member's open proposal: only the first application can widen the
-/// policy.
+/// Applies each action twice and checks whether another member's open proposal is dropped. Only the first application
+/// can widen the policy.
 #[test]
 fn widening_the_join_policy_drops_other_proposals() {
     let (mut consortium, _) = consortium();

@@ -1,6 +1,7 @@
-//! Scripts in real script hosts: the shipped constitution, the functions that it may call, and limits.
+//! Integration tests that run scripts in real script hosts. They cover the built-in constitution, the host API and the
+//! resource limits.
 //!
-//! One program, since each would be linked with the interpreter.
+//! The tests form a single binary, because each additional binary would have to link the interpreter.
 
 #![allow(
     clippy::unwrap_used,

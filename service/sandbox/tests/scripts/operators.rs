@@ -1,4 +1,4 @@
-//! Rights of operators (D32) in the shipped constitution.
+//! Tests operator permissions (D32) in the built-in constitution.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -81,7 +81,8 @@ fn d32_removing_and_adding_again_does_not_bypass_the_vote() {
     let mut consortium = operated();
     consortium.member("c", "Active", json!({}));
     consortium.service("Open", "x");
-    // In one proposal, the state before the proposal counts: a removed value may return unchanged or stricter.
+    // Within one proposal, actions are compared with the state before the proposal. A removed value can be added back
+    // unchanged or stricter.
     let steps = |second: Value| json!([remove_uvm("did:known", "feed"), second]);
     assert_eq!(
         consortium.resolve("o", &steps(uvm("did:known", "feed", "99")), ""),
@@ -93,7 +94,7 @@ fn d32_removing_and_adding_again_does_not_bypass_the_vote() {
     );
     let raise_first = json!([uvm("did:known", "feed", "200"), uvm("did:known", "feed", "100")]);
     assert_eq!(consortium.resolve("o", &raise_first, ""), "Accepted");
-    // In two proposals, the removed value no longer counts.
+    // Once a previous proposal has removed the value, adding it back requires a vote.
     consortium.apply(&json!([remove_uvm("did:known", "feed")])).unwrap();
     assert_eq!(
         consortium.resolve("o", &json!([uvm("did:known", "feed", "100")]), ""),
@@ -138,7 +139,8 @@ fn d32_only_widening_a_policy_drops_other_proposals() {
     consortium.member("c", "Active", json!({}));
     let state = |consortium: &Consortium| consortium.get("proposals_info", "theirs")["state"].clone();
     consortium.record("theirs", &only("set_user_data", json!({})), "Open");
-    // The state before the proposal counts; otherwise an operator could drop other members' proposals at will.
+    // Widening is judged against the state before the proposal. Otherwise an operator could drop other members'
+    // proposals at will.
     consortium
         .apply(&json!([
             remove_uvm("did:known", "feed"),
@@ -217,7 +219,7 @@ fn d32_nodes_on_protected_machines_are_checked_claim_by_claim() {
         *changed.pointer_mut(pointer).unwrap() = other;
         assert!(!admits(&mut consortium, &changed), "{changed}");
     }
-    // An allowed measurement needs no endorsement.
+    // A node with an allowed measurement needs no UVM endorsement.
     let mut plain = claims;
     plain.as_object_mut().unwrap().remove("uvm_endorsement");
     assert!(!admits(&mut consortium, &plain));
@@ -242,7 +244,7 @@ fn d32_a_consortium_stays_formed_without_active_members() {
     );
 }
 
-/// A vote removes the only active member, or changes its role. The consortium counts as formed all the same.
+/// The consortium still counts as formed after a vote removes its only active member or changes that member's role.
 #[test]
 fn d32_a_consortium_stays_formed_after_its_last_member_leaves() {
     let (pem, id) = certificate();
@@ -268,8 +270,8 @@ fn d32_a_consortium_stays_formed_after_its_last_member_leaves() {
     }
 }
 
-/// Before the consortium is formed, an operator can add and remove operators. It must not change a member invited as a
-/// voter or share holder into an operator, since it could then remove that member.
+/// Before the consortium is formed, an operator can add and remove operators. It must not be able to turn an invited
+/// voter or share holder into an operator, because it could then remove that member.
 #[test]
 fn d32_operators_cannot_make_invited_members_operators() {
     let operator = json!({"isOperator": true});
@@ -301,7 +303,7 @@ fn d32_operators_cannot_make_invited_members_operators() {
     }
 }
 
-/// A proposal with one action for each of two roles is not covered by either role.
+/// If a proposal's actions require different roles, no single role covers the proposal, so it needs a vote.
 #[test]
 fn d32_rights_of_several_roles_are_not_combined() {
     let mut consortium = operated();
@@ -332,7 +334,8 @@ fn d32_rights_of_several_roles_are_not_combined() {
     }
 }
 
-/// A new constitution needs the votes of all voting members, and at least one, for every proposer and service status.
+/// A new constitution needs a yes from every voting member, and there must be at least one. This holds for every
+/// proposer and every service status.
 #[test]
 fn d07_a_new_constitution_requires_all_members_in_every_service_status() {
     let rules = only("set_constitution", json!({"constitution": "x"}));
@@ -383,11 +386,12 @@ struct TrustSettings {
     feeds: BTreeMap<String, u64>,
     minimums: BTreeMap<String, String>,
     threshold: u64,
-    /// Records that may only be removed: bundles, issuers, members, measurements, host data.
+    /// Records that an operator can remove but not add or change: CA bundles, issuers, members, measurements and host
+    /// data.
     records: BTreeSet<(String, Vec<u8>, Vec<u8>)>,
 }
 
-/// Tables in which an operator may at most remove records.
+/// Tables in which an operator can only remove records.
 const REMOVE_ONLY: [&str; 9] = [
     "constitution",
     "cgs_runtime_options",
@@ -440,7 +444,7 @@ impl TrustSettings {
         }
     }
 
-    /// Whether no setting is wider than in `before`.
+    /// Returns whether no setting is more permissive than in `before`.
     fn is_within(&self, before: &Self) -> bool {
         let bytes = |hex: &str| {
             (0..8)
@@ -473,8 +477,8 @@ fn trusted_nodes(consortium: &Consortium) -> Vec<&str> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(16))]
 
-    /// Random sequences of an operator's proposals in every service status. Those accepted without the members' votes
-    /// widen no trust setting, admit no node against the join policy, and drop no proposal of other members.
+    /// Runs random sequences of operator proposals in every service status. Proposals accepted without a member vote
+    /// must not widen any trust setting, admit a node that violates the join policy, or drop another member's proposal.
     #[test]
     fn d32_no_sequence_of_operator_proposals_widens_trust(
         state in prop::sample::select(STATES.to_vec()),

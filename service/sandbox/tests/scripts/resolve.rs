@@ -1,10 +1,10 @@
-//! The rules of `resolve` in the shipped constitution, each as a table of cases.
+//! Table-driven tests for the `resolve` rules of the built-in constitution.
 
 use serde_json::{Value, json};
 
 use crate::common::consortium::{Consortium, action, contract, document, only};
 
-/// A proposal without special rules.
+/// Returns a proposal to which no special voting rules apply.
 fn plain() -> Value {
     only("set_user_data", json!({"user_id": "u", "user_data": {}}))
 }
@@ -195,14 +195,14 @@ fn d05_resolved_proposals_do_not_block_new_ones() {
     }
     assert_eq!(consortium.resolve("a", &json!([contract("x")]), "a+"), "Accepted");
     assert_eq!(consortium.resolve("a", &json!([document("x")]), "a+"), "Accepted");
-    // The same with entries for resolved or unknown proposals in the index of open ones.
+    // Stale index entries for resolved or unknown proposals do not block a new proposal either.
     for id in ["old0", "old1", "old2", "old3", "old4", "never"] {
         consortium.index(id);
     }
     assert_eq!(consortium.resolve("a", &json!([contract("x")]), "a+"), "Accepted");
 }
 
-/// Adds more data than a script may read.
+/// Adds old proposals whose total size exceeds a script's read limit.
 fn add_long_history(consortium: &mut Consortium) {
     let ballot = "x".repeat(1 << 20);
     for number in 0..40 {

@@ -1,4 +1,4 @@
-//! Releases of software that parties stop, in the shipped constitution.
+//! Tests how the built-in constitution handles software versions that parties withdraw.
 
 use serde_json::{Value, json};
 
@@ -51,7 +51,7 @@ fn nobody_fills_the_list_of_withdrawn_software_for_others() {
         let withdrawal = |svn: u64| json!({"issuer": "did:x", "feed": "room", "svn": svn, "proposer": proposer});
         let withdrawn: Vec<Value> = (0..100).map(withdrawal).collect();
         consortium.put(RULES, "1234", &json!({ "withdrawn": withdrawn }));
-        // The proposer is `p`.
+        // The test consortium records `p` as the proposer of every proposal.
         let result = consortium.apply(&only("withdraw_software", release("1234", 200)));
         assert_eq!(result.is_err(), is_full, "{proposer}");
     }

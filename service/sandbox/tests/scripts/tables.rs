@@ -1,4 +1,4 @@
-//! What scripts read and write, and where they may.
+//! Tests script access to tables: reads, writes and permissions.
 
 use sandbox::{Context, TableWrite};
 use serde_json::json;
@@ -93,7 +93,8 @@ fn large_tables_are_sent_in_pages() {
     assert_eq!(error, "Error: a script may read at most 33554432 bytes of tables");
 }
 
-/// A call comes with the records that the last one about the same proposal has read.
+/// A call arrives with prefetched copies of the records that the previous call on the same proposal read. These copies
+/// must be up to date.
 #[test]
 fn later_calls_about_a_proposal_read_the_present_tables() {
     let pool = pool();

@@ -1,4 +1,4 @@
-//! Token issuers, their keys, and the CA bundles for fetching these, in the shipped constitution.
+//! Tests the built-in constitution's actions for token issuers, their keys and the CA bundles used to fetch those keys.
 
 use sandbox::Effect;
 use serde_json::{Value, json};
@@ -10,7 +10,7 @@ fn x5c(pem: &str) -> String {
     pem.lines().filter(|line| !line.starts_with("-----")).collect()
 }
 
-/// Returns a JWK with a certificate, and with changed members.
+/// Returns a JWK that contains a certificate, with the fields in `changes` overridden.
 fn key_with(changes: Value) -> Value {
     let mut key = json!({"kid": "k", "kty": "RSA", "x5c": [x5c(&certificate().0)]});
     for (name, value) in changes.as_object().unwrap() {
@@ -316,7 +316,7 @@ fn the_keys_of_an_issuer_are_replaced_and_removed_with_it() {
     assert_eq!(effects(&mut consortium, "remove_jwt_issuer", without), []);
 }
 
-/// Names such as `__proto__` are ordinary keys of a table.
+/// Names such as `__proto__` are ordinary table keys.
 #[test]
 fn issuers_may_be_named_like_object_members() {
     let (mut consortium, _) = consortium();

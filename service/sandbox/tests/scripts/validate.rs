@@ -1,4 +1,4 @@
-//! `validate` of the shipped constitution, for each action.
+//! Tests the built-in constitution's `validate` function for each action.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! A consortium in memory with the shipped constitution.
+//! An in-memory consortium that uses the built-in constitution.
 
 use sandbox::{
     Budget, Call, CertificateRequest, Context, DEFAULT_CONSTITUTION, Engine, Pool, RuntimeLimits, ScriptError,
@@ -26,7 +26,7 @@ impl Consortium {
         new
     }
 
-    /// Creates a consortium of active voting members with these names.
+    /// Creates a consortium whose voting members have the given names.
     pub fn of(names: &[&str]) -> Self {
         let mut new = Self::new();
         for name in names {
@@ -39,7 +39,7 @@ impl Consortium {
         self.put("members.info", id, &json!({"member_data": data, "status": status}));
     }
 
-    /// Adds a node on the virtual platform that has asked to join.
+    /// Adds a node on the virtual platform that has requested to join.
     pub fn node(&mut self, id: &str, status: &str, measurement: &str, host_data: &str) {
         let claims = json!({"host_data": host_data, "measurement": measurement, "platform": "virtual"});
         self.put("nodes.claims", id, &claims);
@@ -61,7 +61,8 @@ impl Consortium {
         self.put("cgs_runtime_options", option, &json!({"status": "enabled"}));
     }
 
-    /// Records a proposal as the service does before it calls resolve or apply. Members whom it removes have agreed.
+    /// Records a proposal as the service does before calling `resolve` or `apply`. Any member that the proposal removes
+    /// is recorded as having voted for it.
     pub fn record(&mut self, id: &str, actions: &Value, state: &str) {
         self.put("proposals", id, &json!({"actions": actions}));
         let mut votes = json!({"a": true});
@@ -80,7 +81,7 @@ impl Consortium {
         }
     }
 
-    /// Adds a proposal to the service's index of open ones.
+    /// Adds a proposal to the service's index of open proposals.
     pub fn index(&mut self, id: &str) {
         self.tables
             .put("public:ccf.internal.cgs_open_proposals", id.as_bytes(), &ONLY);
@@ -114,7 +115,7 @@ impl Consortium {
             .map_or(Value::Null, |text| serde_json::from_str(&text).unwrap())
     }
 
-    /// Returns the error of `validate` for a text; `None` if it is valid.
+    /// Runs `validate` on a serialised proposal. Returns the error description, or `None` if the proposal is valid.
     pub fn validate_text(&mut self, proposal: &str) -> Option<String> {
         let answer = self
             .run("validate", vec![json!(proposal)], Context::ReadOnly)
@@ -128,7 +129,7 @@ impl Consortium {
         self.validate_text(&json!({"actions": actions}).to_string())
     }
 
-    /// Returns the validation error for the arguments of an action, without prefix and stack trace.
+    /// Validates a single action and returns its error message, without the prefix and stack trace.
     pub fn fault(&mut self, name: &str, args: Value) -> Option<String> {
         let description = self.validate(&json!([{"name": name, "args": args}]))?;
         let text = description
@@ -137,7 +138,8 @@ impl Consortium {
         Some(text.split('\n').next().unwrap().to_owned())
     }
 
-    /// Resolves proposal `P`, recorded as open, with votes such as `"a+ b-"`.
+    /// Records proposal `P` as open and resolves it. `votes` has the form `"a+ b-"`, meaning that `a` votes yes and `b`
+    /// votes no.
     pub fn resolve(&mut self, proposer: &str, actions: &Value, votes: &str) -> String {
         self.record("P", actions, "Open");
         let votes: Vec<Value> = votes
@@ -150,7 +152,7 @@ impl Consortium {
         outcome.value.as_str().unwrap().to_owned()
     }
 
-    /// Applies proposal `P`, recorded as accepted, and stores its writes.
+    /// Records proposal `P` as accepted, applies it and stores its writes.
     pub fn apply(&mut self, actions: &Value) -> Result<ScriptOutcome, ScriptError> {
         self.record("P", actions, "Accepted");
         let text = json!({"actions": actions}).to_string();
@@ -175,7 +177,7 @@ impl Consortium {
     }
 }
 
-/// Tables that answer certificate requests with the request itself.
+/// Mock tables that respond to a certificate request by echoing the request.
 struct Service<'a>(&'a mut Memory);
 
 impl Tables for Service<'_> {
@@ -196,12 +198,11 @@ impl Tables for Service<'_> {
     }
 }
 
-/// Returns an action.
 pub fn action(name: &str, args: Value) -> Value {
     json!({"name": name, "args": args})
 }
 
-/// Returns a list of one action.
+/// Returns an action list that contains a single action.
 pub fn only(name: &str, args: Value) -> Value {
     json!([action(name, args)])
 }
@@ -217,7 +218,7 @@ pub fn document(id: &str) -> Value {
     )
 }
 
-/// Creates a self-signed certificate; returns PEM and id.
+/// Creates a self-signed certificate and returns its PEM encoding and ID.
 pub fn certificate() -> (String, String) {
     let key = crypto::SigningKey::generate(crypto::Curve::P384).unwrap();
     let validity = crypto::issue::Validity {
@@ -228,7 +229,7 @@ pub fn certificate() -> (String, String) {
     (certificate.to_pem(), certificate.id())
 }
 
-/// Returns a consortium with one accepted contract, and the certificate of its service.
+/// Returns a consortium with one accepted contract, together with its service certificate.
 pub fn consortium() -> (Consortium, String) {
     let mut consortium = Consortium::of(&["a"]);
     let (pem, _) = certificate();

@@ -1,4 +1,4 @@
-//! Helpers: a pool of real script hosts, and tables in memory.
+//! Test helpers: a pool of real script hosts and in-memory tables.
 #![allow(dead_code, unreachable_pub, reason = "each test file uses a part")]
 #![allow(
     clippy::unwrap_used,
@@ -15,7 +15,8 @@ use std::{collections::BTreeMap, ffi::OsString, time::Duration};
 
 use sandbox::{Budget, Call, Context, Engine, Pool, PoolOptions, RuntimeLimits, ScriptError, ScriptOutcome, Tables};
 
-/// Returns options with which scripts also end on a machine that other tests keep busy: hosts run at a low priority.
+/// Returns pool options with generous timeouts. Script hosts run at low priority, so they can be slow while other tests
+/// keep the machine busy.
 pub fn options() -> PoolOptions {
     let mut options = PoolOptions::new(env!("CARGO_BIN_EXE_script-host"), Vec::<OsString>::new());
     (options.patience, options.queue_timeout) = (Duration::from_secs(300), Duration::from_secs(300));
@@ -26,7 +27,7 @@ pub fn pool() -> Pool {
     Pool::new(options()).unwrap()
 }
 
-/// Returns a call of `f` in a module.
+/// Returns a call to the function `f` exported by `module_text`.
 pub fn call(module_text: &str) -> Call {
     Call {
         module_name: "test[0]".to_owned(),
@@ -40,7 +41,7 @@ pub fn call(module_text: &str) -> Call {
     }
 }
 
-/// Returns a call of a function with this body.
+/// Returns a call to a function whose body is `text`.
 pub fn body(text: &str) -> Call {
     call(&format!("export function f() {{ {text} }}"))
 }
@@ -53,7 +54,7 @@ pub fn run_in(pool: &Pool, call: &Call, tables: &mut Memory) -> Result<ScriptOut
     pool.run("member", call, tables, &mut Budget::default())
 }
 
-/// Returns the text of an expected exception.
+/// Returns the message of the exception that a script threw. Panics on any other outcome.
 pub fn threw(result: Result<ScriptOutcome, ScriptError>) -> String {
     match result {
         Err(ScriptError::Threw { reason, .. }) => reason,
@@ -61,7 +62,7 @@ pub fn threw(result: Result<ScriptOutcome, ScriptError>) -> String {
     }
 }
 
-/// Tables in memory. All entries were written at seqno 7.
+/// In-memory tables. Every entry reports that it was written at sequence number 7.
 #[derive(Clone, Default)]
 pub struct Memory(pub BTreeMap<String, BTreeMap<Vec<u8>, Vec<u8>>>);
 

@@ -1,16 +1,16 @@
-//! A service with an operator, and actions that the operator may propose.
+//! Fixtures for operator tests: a service with an operator, and the actions that the operator might propose.
 
 use serde_json::{Value, json};
 
 use super::consortium::{Consortium, action, certificate};
 
-/// A pending node that satisfies the join policy.
+/// ID of a pending node that satisfies the join policy.
 pub const NODE: &str = "1111111111111111111111111111111111111111111111111111111111111111";
-/// A pending node with host data outside the join policy.
+/// ID of a pending node whose host data is not allowed by the join policy.
 pub const STRANGER: &str = "2222222222222222222222222222222222222222222222222222222222222222";
-/// A pending node with a measurement outside the join policy.
+/// ID of a pending node whose measurement is not allowed by the join policy.
 pub const FORMER: &str = "3333333333333333333333333333333333333333333333333333333333333333";
-/// A trusted node.
+/// ID of a trusted node.
 pub const TRUSTED: &str = "4444444444444444444444444444444444444444444444444444444444444444";
 pub const CPU: &str = "00a20f12";
 pub const STATES: [&str; 4] = ["Opening", "Open", "Recovering", "WaitingForRecoveryShares"];
@@ -75,7 +75,7 @@ pub fn bundle(name: &str, pem: &str) -> Value {
     action("set_ca_cert_bundle", json!({"name": name, "cert_bundle": pem}))
 }
 
-/// Sets the known issuer with changed members.
+/// Returns a `set_jwt_issuer` action for the existing issuer, with the fields in `changes` overridden.
 pub fn issuer(changes: Value) -> Value {
     let mut args = json!({"issuer": "https://i", "auto_refresh": true, "ca_cert_bundle_name": "bundle"});
     for (name, value) in changes.as_object().unwrap() {
@@ -91,10 +91,11 @@ pub fn admit(id: &str) -> Value {
     )
 }
 
-/// An action, and whether an operator's proposal of it needs no votes, before and after the consortium is formed.
+/// A test case: an action, and whether an operator can pass it without a vote before and after the consortium is
+/// formed.
 pub type Case = (Value, bool, bool);
 
-/// Actions that an operator may always decide alone.
+/// Returns the maintenance actions that an operator can always pass without a vote.
 pub fn upkeep() -> Vec<Case> {
     let mut cases: Vec<_> = [
         ("transition_service_to_open", json!({"next_service_identity": "x"})),
@@ -123,7 +124,7 @@ pub fn upkeep() -> Vec<Case> {
     cases
 }
 
-/// Actions that widen, or may widen, trust or voting rights.
+/// Returns the actions that extend, or could extend, trust or voting rights.
 pub fn widenings() -> Vec<Case> {
     let never = [
         ("add_snp_measurement", json!({"measurement": "ab"})),
