@@ -13,10 +13,10 @@ use crate::{Answer, Member, Node, Result, Running, cgs_binary, run, wait_for_tex
 const START_LIMIT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(20);
 
-/// Numbers the files with request bodies.
+/// Counter that gives each request body file a unique name.
 static REQUESTS: AtomicU32 = AtomicU32::new(0);
 
-/// An agent in its own directory. Dropping it kills the process; the directory remains.
+/// A member agent that runs in its own directory. Dropping it kills the process but leaves the directory.
 pub struct Agent {
     directory: PathBuf,
     port: u16,
@@ -27,7 +27,7 @@ impl Agent {
     /// Starts an agent with additional arguments and environment variables, and waits until it responds.
     ///
     /// # Errors
-    /// If it exits or times out; the text contains its log.
+    /// Fails if the agent exits or does not respond in time. The error includes the agent's log.
     pub fn start(directory: &Path, arguments: &[&str], environment: &[(&str, &str)]) -> Result<Self> {
         std::fs::create_dir_all(directory)?;
         let port = crate::reserve_port()?;
@@ -37,7 +37,7 @@ impl Agent {
             .arg(directory.join("profiles"))
             .args(["agent", "serve", "--address", &format!("127.0.0.1:{port}")])
             .args(arguments)
-            // The passphrase of an uploaded key.
+            // The agent stores the passphrase of an uploaded key in its runtime directory.
             .env("XDG_RUNTIME_DIR", directory)
             .envs(environment.iter().copied())
             .stdin(Stdio::null())
@@ -62,28 +62,28 @@ impl Agent {
         Ok(agent)
     }
 
-    /// Gives the agent the key of a member, with the form that `az cleanroom governance client deploy` sends.
+    /// Uploads a member's key to the agent, using the form that `az cleanroom governance client deploy` sends.
     ///
     /// # Errors
-    /// If the agent refuses it.
+    /// Fails if the agent rejects the configuration.
     pub fn configure_member(&self, node: &Node, member: &Member) -> Result<()> {
         let file = |field: &str, path: &Path| format!("{field}=@{};filename={field}", path.display());
         let certificate = file("SigningCertPemFile", &member.certificate_file);
         self.configure(node, &[&certificate, &file("SigningKeyPemFile", &member.key_file)])
     }
 
-    /// Has the agent speak for a user whose tokens come from `LOCAL_IDP_ENDPOINT`.
+    /// Configures the agent to act for a user whose tokens come from `LOCAL_IDP_ENDPOINT`.
     ///
     /// # Errors
-    /// If the agent refuses it.
+    /// Fails if the agent rejects the configuration.
     pub fn configure_user(&self, node: &Node) -> Result<()> {
         self.configure_as(node, "LocalIdp")
     }
 
-    /// Has the agent speak for a user with this authentication mode.
+    /// Configures the agent to act for a user with the given authentication mode.
     ///
     /// # Errors
-    /// If the agent refuses it.
+    /// Fails if the agent rejects the configuration.
     pub fn configure_as(&self, node: &Node, mode: &str) -> Result<()> {
         self.configure(node, &[&format!("AuthMode={mode}")])
     }
@@ -98,12 +98,12 @@ impl Agent {
             .map(drop)
     }
 
-    /// Sends a request with a JSON document, or with an empty body.
+    /// Sends a request to the agent, with a JSON body or an empty body.
     ///
     /// # Errors
-    /// If there is no response.
+    /// Fails if there is no response.
     pub fn ask(&self, method: &str, path: &str, body: Option<&Value>) -> Result<Answer> {
-        // A proposal can be longer than an argument may be.
+        // Pass the body in a file, because a proposal can exceed the maximum length of a command-line argument.
         let number = REQUESTS.fetch_add(1, Ordering::Relaxed);
         let file = self.directory.join(format!("request-{number}.json"));
         let data = format!("@{}", file.display());
@@ -115,13 +115,13 @@ impl Agent {
         self.curl(path, &arguments)
     }
 
-    /// Runs `curl` for a path, with additional arguments.
+    /// Runs `curl` against a path on the agent, with additional arguments.
     ///
     /// # Errors
-    /// If there is no response.
+    /// Fails if there is no response.
     pub fn curl(&self, path: &str, arguments: &[&str]) -> Result<Answer> {
         let url = format!("http://localhost:{}{path}", self.port);
-        // Without the header, curl would send the beginning of a form and wait.
+        // Override the `Expect` header, since otherwise curl would wait for `100 Continue` before sending a form.
         let usual = [
             "--silent",
             "--show-error",
@@ -148,21 +148,20 @@ impl Agent {
         })
     }
 
-    /// Returns the TCP port.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// Waits for a text in the log.
+    /// Waits until `text` appears in the agent's log.
     ///
     /// # Errors
-    /// If it does not appear.
+    /// Fails if the text does not appear in time.
     pub fn has_logged(&self, text: &str) -> Result<()> {
         wait_for_text(|| self.log(), text)
     }
 
-    /// Returns the log and the output.
+    /// Returns the agent's combined log and standard output.
     #[must_use]
     pub fn log(&self) -> String {
         std::fs::read_to_string(self.directory.join("agent.log")).unwrap_or_default()

@@ -1,4 +1,4 @@
-//! An HTTP client of the service that shares no code with it.
+//! An HTTP client for the service that shares no code with the service.
 
 use std::path::Path;
 use std::time::Duration;
@@ -9,17 +9,16 @@ use serde_json::Value;
 
 use crate::{Member, Result};
 
-/// Fifty hostile ballots of one member are evaluated sequentially, one second each.
+/// Request timeout. It must allow for fifty hostile ballots from one member, which run sequentially for one second
+/// each.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
-/// A response.
+/// An HTTP response from the service or the member agent.
 #[derive(Debug)]
 pub struct Answer {
-    /// The HTTP status.
     pub status: u16,
-    /// The transaction id in the response.
+    /// The transaction ID from the `x-ms-ccf-transaction-id` header.
     pub transaction: Option<String>,
-    /// The raw body.
     pub body: Bytes,
 }
 
@@ -27,15 +26,15 @@ impl Answer {
     /// Parses the body as JSON.
     ///
     /// # Errors
-    /// If it is not JSON; the text contains the body.
+    /// Fails if the body is not valid JSON. The error includes the body.
     pub fn json(&self) -> Result<Value> {
         serde_json::from_slice(&self.body).map_err(|why| format!("{why}: {self:?}").into())
     }
 
-    /// Returns the response if it has this status.
+    /// Returns the response if its status is `wanted`.
     ///
     /// # Errors
-    /// Otherwise; the text contains status and body.
+    /// Fails on any other status. The error includes the status and body.
     pub fn expect_status(self, wanted: u16) -> Result<Self> {
         if self.status == wanted {
             return Ok(self);
@@ -49,18 +48,18 @@ impl Answer {
     }
 }
 
-/// A stream of server-sent events (HTML, section 9.2).
+/// A stream of server-sent events (HTML standard, section 9.2).
 pub struct Events {
     response: Response,
-    /// Received text that is not parsed yet.
+    /// Received data that has not been parsed yet.
     text: String,
 }
 
 impl Events {
-    /// Returns the next event as sent, without the blank line after it. Comments are skipped.
+    /// Returns the next event verbatim, without its terminating blank line. Comments are skipped.
     ///
     /// # Errors
-    /// If the stream ends, or there is no event for a long time.
+    /// Fails if the stream ends or no data arrives before the timeout.
     pub async fn next(&mut self) -> Result<String> {
         loop {
             while let Some((event, rest)) = self.text.split_once("\n\n") {
@@ -78,7 +77,7 @@ impl Events {
     }
 }
 
-/// The connections of one caller to one service.
+/// An HTTP client through which one caller accesses one service.
 #[derive(Clone)]
 pub struct Api {
     base: String,
@@ -87,12 +86,14 @@ pub struct Api {
 }
 
 impl Api {
-    /// Creates a client that trusts only this service certificate, and presents the member's certificate, if any.
+    /// Creates a client that trusts only the given service certificate, and presents the member's certificate if there
+    /// is one.
     ///
     /// # Errors
-    /// If a file is missing or is not a certificate.
+    /// Fails if a file is missing or is not a valid certificate.
     pub fn new(base: &str, service_certificate: &Path, member: Option<&Member>) -> Result<Self> {
-        // Several tests in a process install the same provider; only the first call succeeds.
+        // Ignore the error, because several tests in a process install the same provider and only the first call
+        // succeeds.
         let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let trusted = Certificate::from_pem(&std::fs::read(service_certificate)?)?;
         let mut builder = Client::builder()
@@ -118,10 +119,10 @@ impl Api {
         }
     }
 
-    /// Subscribes to events.
+    /// Subscribes to the server-sent event stream at `path`.
     ///
     /// # Errors
-    /// If the response is not an event stream; the text contains it.
+    /// Fails if the response is not an event stream. The error includes the response.
     pub async fn follow(&self, path: &str) -> Result<Events> {
         let response = self.request(Method::GET, path).send().await?;
         if response.status() == 200 {
@@ -141,10 +142,10 @@ impl Api {
         }
     }
 
-    /// Sends a request. Of an event stream, only the header is awaited.
+    /// Sends a request. If the response is an event stream, waits only for its headers.
     ///
     /// # Errors
-    /// If there is no complete response.
+    /// Fails if no complete response is received.
     pub async fn send(&self, method: Method, path: &str, kind: &str, body: Vec<u8>) -> Result<Answer> {
         let response = self
             .request(method, path)
@@ -173,33 +174,33 @@ impl Api {
     /// Sends a GET request.
     ///
     /// # Errors
-    /// As [`Self::send`].
+    /// See [`Self::send`].
     pub async fn get(&self, path: &str) -> Result<Answer> {
         self.send(Method::GET, path, "application/json", Vec::new()).await
     }
 
-    /// Sends a PUT request with a JSON document.
+    /// Sends a PUT request with a JSON body.
     ///
     /// # Errors
-    /// As [`Self::send`].
+    /// See [`Self::send`].
     pub async fn put(&self, path: &str, body: &Value) -> Result<Answer> {
         self.send(Method::PUT, path, "application/json", body.to_string().into_bytes())
             .await
     }
 
-    /// Sends a POST request with a JSON document.
+    /// Sends a POST request with a JSON body.
     ///
     /// # Errors
-    /// As [`Self::send`].
+    /// See [`Self::send`].
     pub async fn post_json(&self, path: &str, body: &Value) -> Result<Answer> {
         self.send(Method::POST, path, "application/json", body.to_string().into_bytes())
             .await
     }
 
-    /// Sends a POST request with an empty body, as for reads of the application.
+    /// Sends a POST request with an empty body, which is how the application's read endpoints are called.
     ///
     /// # Errors
-    /// As [`Self::send`].
+    /// See [`Self::send`].
     pub async fn post(&self, path: &str) -> Result<Answer> {
         self.send(Method::POST, path, "application/json", Vec::new()).await
     }
@@ -207,7 +208,7 @@ impl Api {
     /// Sends a POST request with a signed governance message.
     ///
     /// # Errors
-    /// As [`Self::send`].
+    /// See [`Self::send`].
     pub async fn post_signed(&self, path: &str, message: Vec<u8>) -> Result<Answer> {
         self.send(Method::POST, path, "application/cose", message).await
     }

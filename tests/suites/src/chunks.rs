@@ -1,5 +1,5 @@
-//! A reader of ledger chunks that shares no code with the implementation under test. It follows CCF's documentation of
-//! the format and uses only `std`.
+//! An independent reader for ledger chunks. It follows CCF's documentation of the format, uses only `std` and shares no
+//! code with the implementation under test.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -13,43 +13,43 @@ const IV: usize = 12;
 /// A ledger entry.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// Sequence number in the initialisation vector.
+    /// Sequence number, taken from the initialisation vector.
     pub seqno: u64,
-    /// View in the initialisation vector.
+    /// View number, taken from the initialisation vector.
     pub view: u32,
-    /// Initialisation vector of AES-GCM.
+    /// AES-GCM initialisation vector.
     pub iv: [u8; IV],
-    /// Authentication tag of AES-GCM.
+    /// AES-GCM authentication tag.
     pub tag: [u8; TAG],
-    /// The public domain, which is also the additional authenticated data.
+    /// The entry's unencrypted part (CCF's "public domain"), which is also the AES-GCM additional authenticated data.
     pub public: Vec<u8>,
-    /// The private domain, encrypted.
+    /// The entry's encrypted part (CCF's "private domain").
     pub private: Vec<u8>,
     /// The complete entry, header included.
     pub bytes: Vec<u8>,
 }
 
-/// Writes to a table; a removed key has no value.
+/// An entry's writes to one table. A value of `None` means that the key was removed.
 pub type Table = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
 impl Entry {
-    /// Returns `view.seqno`.
+    /// Returns the transaction ID, as `view.seqno`.
     #[must_use]
     pub fn id(&self) -> String {
         format!("{}.{}", self.view, self.seqno)
     }
 
-    /// Returns the digest of the commit evidence, for entries of type 4.
+    /// Returns the commit evidence digest, or `None` unless the entry is of type 4.
     #[must_use]
     pub fn commit_evidence_digest(&self) -> Option<[u8; 32]> {
         let (kind, rest) = self.public.split_first()?;
         rest.get(8 + 32..)?.first_chunk().copied().filter(|_| *kind == 4)
     }
 
-    /// Returns the writes to public tables.
+    /// Returns the entry's writes to public tables.
     ///
     /// # Errors
-    /// If the entry does not have the documented format.
+    /// Fails if the entry does not follow the documented format.
     pub fn public_tables(&self) -> Result<BTreeMap<String, Table>> {
         let mut cursor = Cursor { rest: &self.public };
         let kind = cursor.bytes(1)?[0];
@@ -71,10 +71,10 @@ impl Entry {
     }
 }
 
-/// Returns all entries of a ledger directory in order, including those of the open chunk.
+/// Returns all entries in a ledger directory in order, including the entries in the open chunk.
 ///
 /// # Errors
-/// If a file does not have the documented format, or sequence numbers are missing.
+/// Fails if a file does not follow the documented format, or if sequence numbers are missing.
 pub fn read(ledger: &Path) -> Result<Vec<Entry>> {
     let mut files: Vec<(u64, PathBuf)> = Vec::new();
     for file in std::fs::read_dir(ledger)? {

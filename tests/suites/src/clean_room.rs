@@ -1,4 +1,4 @@
-//! A simulated clean room with genuine evidence, whose private key is published with it.
+//! A simulated clean room that uses genuine attestation evidence whose private key is publicly known.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
@@ -7,24 +7,24 @@ use crate::{Answer, Consortium, Node, Result, action, evidence};
 
 /// Offset of the report data in the SEV-SNP report (AMD 56860, "ATTESTATION_REPORT").
 const REPORT_DATA: usize = 0x50;
-/// Position of the host data, 32 bytes.
+/// Byte range of the 32-byte host data in the SEV-SNP report.
 const HOST_DATA: std::ops::Range<usize> = 0xC0..0xE0;
 
-/// Evidence and the key that it binds.
+/// A simulated clean room: attestation evidence and the key pair that the evidence binds.
 #[derive(Clone)]
 pub struct CleanRoom {
     attestation: Value,
     public_key: String,
     private_key: String,
-    /// Hex of the host data, which policies require.
+    /// The hex-encoded host data, which an attestation policy must list to admit this clean room.
     pub host_data: String,
 }
 
 impl CleanRoom {
-    /// Returns the genuine container of `tests/data/attestation`.
+    /// Loads the genuine container evidence from `tests/data/attestation`.
     ///
     /// # Errors
-    /// If its files are malformed.
+    /// Fails if the files are malformed.
     pub fn genuine() -> Result<Self> {
         let file: Value = serde_json::from_slice(&std::fs::read(evidence().join("attestation.json"))?)?;
         let report = &file["report"]["snpCACI"];
@@ -47,10 +47,10 @@ impl CleanRoom {
         })
     }
 
-    /// Returns the same evidence with one bit of its report data changed, which invalidates its signature.
+    /// Returns a copy of the evidence with one bit of its report data flipped, which invalidates its signature.
     ///
     /// # Errors
-    /// If the evidence is not base64.
+    /// Fails if the evidence is not valid base64.
     pub fn tampered(&self) -> Result<Self> {
         let mut report = STANDARD.decode(self.attestation["evidence"].as_str().ok_or("there is no report")?)?;
         report[REPORT_DATA] ^= 1;
@@ -59,10 +59,10 @@ impl CleanRoom {
         Ok(room)
     }
 
-    /// Returns the same evidence with another key, as after a theft.
+    /// Returns the same evidence with a different key pair, as an attacker who stole the evidence would present it.
     ///
     /// # Errors
-    /// Those of key generation.
+    /// Fails if key generation fails.
     pub fn replayed(&self) -> Result<Self> {
         let (public_key, private_key) = crypto::wrap::generate_rsa_pair()?;
         Ok(Self {
@@ -72,16 +72,17 @@ impl CleanRoom {
         })
     }
 
-    /// Returns the private key, PEM.
+    /// Returns the PEM-encoded private key.
     #[must_use]
     pub fn private_key(&self) -> &str {
         &self.private_key
     }
 
-    /// Returns the members of any request: evidence, its key for wrapping, and signed `data`, as JSON.
+    /// Returns a JSON request body that suits any clean room endpoint. It contains the evidence, the public key for
+    /// wrapping the response, and the signed `data`.
     ///
     /// # Errors
-    /// Those of signing.
+    /// Fails if signing fails.
     pub fn asks(&self, data: &Value) -> Result<Value> {
         let mut request = self.signed(data)?;
         request["platform"] = "snp-caci".into();
@@ -89,16 +90,16 @@ impl CleanRoom {
         Ok(request)
     }
 
-    /// Returns a request whose response is wrapped for this clean room.
+    /// Returns a request body that asks for the response to be encrypted to this clean room's key.
     #[must_use]
     pub fn request(&self) -> Value {
         json!({"attestation": self.attestation, "encrypt": {"publicKey": STANDARD.encode(&self.public_key)}})
     }
 
-    /// Returns a request signed over `data`, with the additional members of `more`.
+    /// Returns a request body that contains the evidence and `data`, signed with this clean room's key.
     ///
     /// # Errors
-    /// If signing fails.
+    /// Fails if signing fails.
     pub fn signed(&self, data: &Value) -> Result<Value> {
         let data = data.to_string();
         let signature = crypto::RsaKey::from_pem(&self.private_key)?.sign_pss(data.as_bytes())?;
@@ -109,10 +110,10 @@ impl CleanRoom {
         }))
     }
 
-    /// Unwraps a response for this clean room.
+    /// Decrypts a response that was wrapped for this clean room.
     ///
     /// # Errors
-    /// If the response is not wrapped, or for another key.
+    /// Fails if the response is not wrapped, or is wrapped for a different key.
     pub fn unwrap(&self, answer: &Answer) -> Result<String> {
         let answer = answer.json()?;
         let wrapped = STANDARD.decode(
@@ -125,10 +126,10 @@ impl CleanRoom {
         )?)
     }
 
-    /// Votes for a contract and a policy that this clean room meets.
+    /// Passes proposals for a contract and for an attestation policy that this clean room satisfies.
     ///
     /// # Errors
-    /// If a vote fails, or the service rejects a request.
+    /// Fails if a vote fails or the service rejects a request.
     pub async fn is_admitted(&self, consortium: &Consortium, node: &Node, contract: &str) -> Result<()> {
         let api = node.api(None)?;
         let agreed = json!({"contractId": contract, "contract": {"data": "what may be computed"}});

@@ -12,13 +12,14 @@ use crate::{API_VERSION, Answer, Api, KeyFolder, Member, Node, Result, Settings,
 const OPEN_LIMIT: Duration = Duration::from_secs(60);
 const ACCEPT: &str = "export function vote (proposal, proposerId) { return true }";
 
-/// Returns an action of a proposal.
+/// Builds the JSON for one proposal action.
 #[must_use]
 pub fn action(name: &str, args: &Value) -> Value {
     json!({"name": name, "args": args})
 }
 
-/// Starts a service of three members in `target/suites/NAME`, and opens it. Returns that directory as well.
+/// Starts and opens a three-member service in `target/suites/NAME`. Returns that directory, the node and the
+/// consortium.
 ///
 /// # Errors
 /// If the node does not start, or rejects a request.
@@ -32,17 +33,16 @@ pub async fn open_service(name: &str) -> Result<(PathBuf, Node, Consortium)> {
     Ok((directory, node, consortium))
 }
 
-/// Three members who accept every proposal.
+/// A test consortium of three members that vote for every proposal.
 pub struct Consortium {
-    /// The members.
     pub members: Vec<Member>,
 }
 
 impl Consortium {
-    /// Creates the consortium from a key folder.
+    /// Loads the members from a key folder.
     ///
     /// # Errors
-    /// As [`KeyFolder::members`].
+    /// See [`KeyFolder::members`].
     pub fn of(keys: &KeyFolder) -> Result<Self> {
         Ok(Self {
             members: keys.members()?,
@@ -55,7 +55,7 @@ impl Consortium {
         &self.members[0]
     }
 
-    /// Activates all members with their signatures over the state digest. Can be repeated.
+    /// Activates all members by having each one sign the state digest. Safe to call more than once.
     ///
     /// # Errors
     /// If the service rejects a request or does not respond.
@@ -66,10 +66,10 @@ impl Consortium {
         Ok(())
     }
 
-    /// Signs the state digest as one member.
+    /// Fetches the state digest and acknowledges it as `member`.
     ///
     /// # Errors
-    /// As [`Self::activate`].
+    /// See [`Self::activate`].
     pub async fn acknowledge(&self, api: &Api, member: &Member) -> Result<Answer> {
         let path = format!("/gov/members/state-digests/{}", member.id);
         let request = member.sign("state_digest", None, b"")?;
@@ -83,7 +83,7 @@ impl Consortium {
             .expect_status(204)
     }
 
-    /// Creates a proposal as the member with this index.
+    /// Submits a proposal as the member at index `member`.
     ///
     /// # Errors
     /// If the service rejects the request or does not respond.
@@ -95,10 +95,10 @@ impl Consortium {
             .expect_status(200)
     }
 
-    /// Accepts a proposal as the member with this index.
+    /// Votes for a proposal as the member at index `member`.
     ///
     /// # Errors
-    /// As [`Self::propose`].
+    /// See [`Self::propose`].
     pub async fn accept(&self, api: &Api, member: usize, proposal: &str) -> Result<Answer> {
         let member = &self.members[member];
         let payload = json!({"ballot": ACCEPT}).to_string();
@@ -110,10 +110,10 @@ impl Consortium {
         api.post_signed(&path, request).await?.expect_status(200)
     }
 
-    /// Creates a proposal and votes until it is accepted; returns its id.
+    /// Submits a proposal, casts votes until it is accepted, and returns the proposal ID.
     ///
     /// # Errors
-    /// As [`Self::propose`], and if it is not accepted after all votes.
+    /// If a request fails (see [`Self::propose`]), or the proposal is not accepted after all members have voted.
     pub async fn pass(&self, api: &Api, actions: &[Value]) -> Result<String> {
         let mut state = self.propose(api, 0, actions).await?.json()?;
         let proposal = state["proposalId"]
@@ -133,10 +133,10 @@ impl Consortium {
         }
     }
 
-    /// Votes to open the service, and waits until the application responds.
+    /// Votes to open the service, and waits until the application is ready.
     ///
     /// # Errors
-    /// As [`Self::pass`], and after a timeout.
+    /// If the vote fails (see [`Self::pass`]), or the wait times out.
     pub async fn open(&self, node: &Node) -> Result<()> {
         let api = node.api(None)?;
         let certificate = std::fs::read_to_string(node.service_certificate())?;
@@ -146,10 +146,10 @@ impl Consortium {
         wait_until_open(&api).await
     }
 
-    /// Activates the members of a new service and opens it.
+    /// Activates the members of a new service and opens the service.
     ///
     /// # Errors
-    /// As [`Self::activate`] and [`Self::open`].
+    /// See [`Self::activate`] and [`Self::open`].
     pub async fn bring_to_life(&self, node: &Node) -> Result<()> {
         self.activate(&node.api(None)?).await?;
         self.open(node).await

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// Random numbers, seeded from `CGS_SEED` or the operating system. The seed is printed,
-/// so that a failing run can be reproduced.
+/// A random number generator, seeded from `CGS_SEED` or the operating system. The seed is printed so that a failing run
+/// can be reproduced.
 pub struct Dice {
     random: fastrand::Rng,
 }
@@ -24,22 +24,22 @@ impl Dice {
         })
     }
 
-    /// Returns a number below `bound`, which must not be zero.
+    /// Returns a random number in `0..bound`. `bound` must not be zero.
     pub fn below(&mut self, bound: u64) -> u64 {
         self.random.u64(..bound)
     }
 
-    /// Returns `true` with this probability in percent.
+    /// Returns `true` with a probability of `percent` percent.
     pub fn chance(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
 
-    /// Returns one of the choices, which must not be empty.
+    /// Returns a random element of `choices`, which must not be empty.
     pub fn pick<'a, T>(&mut self, choices: &'a [T]) -> &'a T {
         &choices[self.random.usize(..choices.len())]
     }
 
-    /// Returns a duration between `from` and `to` milliseconds.
+    /// Returns a random duration between `from` and `to` milliseconds, inclusive.
     pub fn millis(&mut self, from: u64, to: u64) -> Duration {
         Duration::from_millis(from + self.below(to - from + 1))
     }

@@ -1,4 +1,4 @@
-//! Forged ledgers, as the host of a node could create them from its files.
+//! Builds forged ledgers of the kind that a node's host could create from the node's files.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -6,13 +6,14 @@ use std::path::Path;
 use crate::Result;
 use crate::chunks::{Entry, Table};
 
-/// Tables by name.
+/// Key-value tables, keyed by table name.
 pub type Tables = BTreeMap<String, Table>;
 
-/// Position of the claims digest in the public domain: after type and seqno.
+/// Byte range of the claims digest in an entry's public domain. The digest follows the entry type and the sequence
+/// number.
 const CLAIMS: std::ops::Range<usize> = 9..41;
 
-/// Returns an entry with other public tables, and with another claims digest if given.
+/// Serialises `entry` with its public tables replaced by `tables`. If `claims` is given, it replaces the claims digest.
 #[must_use]
 pub fn entry_with(entry: &Entry, tables: &Tables, claims: Option<[u8; 32]>) -> Vec<u8> {
     const BEFORE_TABLES: usize = 1 + 8 + 32 + 32 + 8;
@@ -51,10 +52,10 @@ fn number(bytes: &mut Vec<u8>, number: usize) {
     bytes.extend((number as u64).to_le_bytes());
 }
 
-/// Writes all entries of a ledger into files with the same boundaries as in another directory.
+/// Writes `entries` as a ledger in the directory `copy`, using the same chunk boundaries as the ledger in `original`.
 ///
 /// # Errors
-/// For errors of the file system, and malformed chunks.
+/// If a file system operation fails, or a chunk is malformed.
 pub fn write_like(original: &Path, copy: &Path, entries: &[Vec<u8>]) -> Result<()> {
     std::fs::create_dir_all(copy)?;
     let mut names = Vec::new();

@@ -1,4 +1,4 @@
-//! A service of several nodes on this machine.
+//! A multi-node service that runs on the local machine.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -7,28 +7,28 @@ use serde_json::{Value, json};
 
 use crate::{Api, Consortium, KeyFolder, Node, Result, Settings, action};
 
-/// Time limit for each step of a join, with much state.
+/// Timeout for each step of a join, long enough for a service with a large state.
 const JOIN_LIMIT: Duration = Duration::from_secs(600);
-/// Each question takes a new connection, so short pauses would keep a processor busy.
+/// Polling interval. Each poll opens a new connection, so a shorter interval would keep a CPU busy.
 const POLL: Duration = Duration::from_millis(50);
-/// Time for the last step of a change of the voters. `/node/consensus` shows new voters from the first step on, and until the last
-/// one the service needs a majority of the earlier voters too, which may be the primary alone.
+/// Time allowed for the final step of a Raft membership change. `/node/consensus` lists the new voters from the first
+/// step. Until the final step, however, the service also needs a majority of the previous voters, which may be the
+/// primary alone.
 const CHANGE_PAUSE: Duration = Duration::from_millis(500);
 
-/// The running nodes of a service, and its members.
+/// The running nodes of a service, together with its consortium.
 pub struct Group {
     directory: PathBuf,
     keys: PathBuf,
-    /// The members.
     pub consortium: Consortium,
-    /// The running nodes with their ids.
+    /// The running nodes, each paired with its node ID.
     pub nodes: Vec<(String, Node)>,
-    /// All nodes so far.
+    /// Number of nodes started so far, including stopped nodes.
     count: usize,
 }
 
 impl Group {
-    /// Creates a service of one node and opens it.
+    /// Creates and opens a single-node service.
     ///
     /// # Errors
     /// If the node does not start, or rejects a request.
@@ -39,10 +39,10 @@ impl Group {
         Self::of(directory, keys, node).await
     }
 
-    /// Returns the group of an open service that has one node so far. Others get directories in `directory`.
+    /// Creates a group from the only node of an open service. Nodes that join later are placed under `directory`.
     ///
     /// # Errors
-    /// If the node does not answer.
+    /// If the node does not respond.
     pub async fn of(directory: &Path, keys: &KeyFolder, node: Node) -> Result<Self> {
         let consortium = Consortium::of(keys)?;
         let nodes = vec![(id(&node).await?, node)];
@@ -55,15 +55,15 @@ impl Group {
         })
     }
 
-    /// Writes the configuration of a node, for example with another address.
+    /// Writes a node configuration with the given settings, for example to change the node's address.
     ///
     /// # Errors
-    /// For errors of the file system.
+    /// If a file system operation fails.
     pub fn prepare(&self, directory: &Path, settings: Settings) -> Result<Node> {
         Node::prepare(directory, &self.keys, settings)
     }
 
-    /// Starts a node that asks to join.
+    /// Starts a new node that sends a join request to the first running node.
     fn apply(&mut self, settings: Settings) -> Result<Node> {
         let (_, known) = self.nodes.first().ok_or("no node runs")?;
         let target = known.url().trim_start_matches("https://").to_owned();
@@ -79,7 +79,8 @@ impl Group {
         Ok(node)
     }
 
-    /// Waits until the service has recorded the request of a node, and returns its id. `earlier` is that of another request.
+    /// Waits until the service has recorded a join request from `node`, and returns the node's ID. `earlier` is the ID
+    /// of another pending node to ignore.
     async fn applicant(&self, node: &mut Node, earlier: Option<&str>) -> Result<String> {
         let (_, known) = self.nodes.first().ok_or("no node runs")?;
         let api = known.api(None)?;
@@ -93,20 +94,21 @@ impl Group {
         }
     }
 
-    /// Has another node join, which the members trust. Returns the time from their last vote until it answers.
+    /// Starts a new node and has the members vote to trust it. Returns the time from the last vote until the node
+    /// responds.
     ///
     /// # Errors
-    /// If it ends, or takes too long.
+    /// If the node exits, or the join times out.
     pub async fn join(&mut self) -> Result<Duration> {
         let mut node = self.apply(Settings::on_free_port()?)?;
         let pending = self.applicant(&mut node, None).await?;
         self.admit(node, pending).await
     }
 
-    /// As [`Self::join`], while the node that the new one has asked is down.
+    /// Like [`Self::join`], but the node that received the join request is down while the new node is admitted.
     ///
     /// # Errors
-    /// As [`Self::join`].
+    /// See [`Self::join`].
     pub async fn join_at_others(&mut self) -> Result<()> {
         let mut node = self.apply(Settings::on_free_port()?)?;
         let pending = self.applicant(&mut node, None).await?;
@@ -135,10 +137,11 @@ impl Group {
         Ok(started.elapsed())
     }
 
-    /// Has a node ask to join, and again with another key, since its disk was lost. The members refuse it.
+    /// Starts a node that requests to join, simulates the loss of its disk, and has it repeat the request with a new
+    /// key. The members then reject the node.
     ///
     /// # Errors
-    /// As [`Self::join`].
+    /// See [`Self::join`].
     pub async fn refuse(&mut self) -> Result<()> {
         let mut node = self.apply(Settings::on_free_port()?)?;
         let lost = self.applicant(&mut node, None).await?;
@@ -149,10 +152,10 @@ impl Group {
         self.forget(&refused).await
     }
 
-    /// Returns the index of the primary.
+    /// Returns the index of the primary in `nodes`.
     ///
     /// # Errors
-    /// If no node names one in time.
+    /// If no node reports a primary before the timeout.
     pub async fn primary(&self) -> Result<usize> {
         let started = Instant::now();
         while started.elapsed() < JOIN_LIMIT {
@@ -170,10 +173,10 @@ impl Group {
         Err("no node knows a primary".into())
     }
 
-    /// Waits until all nodes vote. Before that, the service does not outlive the loss of its primary.
+    /// Waits until every node is a Raft voter. Until then, the service cannot survive the loss of its primary.
     ///
     /// # Errors
-    /// If it takes too long.
+    /// If the wait times out.
     pub async fn wait_until_voting(&self) -> Result<()> {
         let started = Instant::now();
         while started.elapsed() < JOIN_LIMIT {
@@ -189,20 +192,20 @@ impl Group {
         Err(format!("some nodes do not vote after {JOIN_LIMIT:?}").into())
     }
 
-    /// Kills the node with this index with SIGKILL; its id is returned.
+    /// Kills the node at `index` with SIGKILL, and returns its node ID.
     ///
     /// # Errors
-    /// For errors of the operating system.
+    /// If a system call fails.
     pub fn kill(&mut self, index: usize) -> Result<String> {
         let (id, mut node) = self.nodes.remove(index);
         node.kill()?;
         Ok(id)
     }
 
-    /// Votes to remove a lost node.
+    /// Votes to remove a lost node from the service.
     ///
     /// # Errors
-    /// If a request is refused.
+    /// If the service rejects a request.
     pub async fn forget(&self, id: &str) -> Result<()> {
         let (_, known) = self.nodes.first().ok_or("no node runs")?;
         self.consortium
@@ -212,7 +215,7 @@ impl Group {
     }
 }
 
-/// Returns the action that trusts a node.
+/// Builds the `transition_node_to_trusted` action for the node with this ID.
 #[must_use]
 pub fn admission(id: &str) -> Value {
     let from = time::OffsetDateTime::now_utc() - time::Duration::DAY;
@@ -231,7 +234,7 @@ async fn id(node: &Node) -> Result<String> {
     Ok(state["node_id"].as_str().ok_or("the node has no id")?.to_owned())
 }
 
-/// Returns the id of a node that waits to be trusted.
+/// Returns the ID of a node whose join request is pending, if there is one.
 async fn pending(api: &Api) -> Option<String> {
     let nodes = api.get("/node/network/nodes").await.ok()?.json().ok()?;
     let waits = nodes["nodes"]

@@ -1,6 +1,6 @@
-//! A token issuer: a TLS server with its own authority, which publishes its keys or misbehaves.
+//! A mock token issuer: a TLS server with its own CA that either publishes its signing keys or simulates a fault.
 //!
-//! It answers like those on the internet, whose behaviour is documented at the functions below.
+//! The responses imitate real identity providers. The functions below cite the source for each behaviour.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -18,39 +18,39 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::{Result, TokenKey};
 
-/// Longer than the node's timeout.
+/// Response delay that exceeds the node's request timeout.
 const SLOW: Duration = Duration::from_secs(20);
 
-/// Behaviour of the issuer.
+/// How the mock issuer responds to requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Manner {
-    /// Correct behaviour.
+    /// Responds correctly.
     Good,
-    /// Redirects to the keys.
+    /// Responds to key requests with a redirect.
     Redirects,
-    /// Names a key URL without TLS.
+    /// Advertises a JWKS URL that does not use TLS.
     PlainKeys,
-    /// Names another issuer.
+    /// Advertises a different issuer in the discovery document.
     OtherIssuer,
-    /// Responds with more bytes than the limit.
+    /// Responds with a body that exceeds the node's size limit.
     Huge,
     /// Responds with something other than JSON.
     NoJson,
     /// Responds with an empty key set.
     NoKeys,
-    /// Responds after the timeout.
+    /// Responds only after the node's request has timed out.
     Slow,
-    /// Refuses clients that ask too often.
+    /// Rate-limits clients with `429 Too Many Requests`.
     Throttles,
-    /// Does not know the tenant in the URL.
+    /// Responds that the tenant in the URL does not exist.
     NoTenant,
 }
 
-/// The server, which ends with the runtime of the test.
+/// A mock identity provider. The server stops when the test's async runtime shuts down.
 pub struct Idp {
-    /// Its URL, which identifies it.
+    /// The issuer URL, which also serves as the issuer identifier.
     pub issuer: String,
-    /// Certificate of its authority, PEM.
+    /// The PEM certificate of the CA that issued the server's TLS certificate.
     pub authority: String,
     shared: Arc<Shared>,
 }
@@ -98,14 +98,15 @@ impl Idp {
         })
     }
 
-    /// Publishes only this key.
+    /// Replaces the published key set with this single key.
     pub fn publish(&self, kid: &str, key: &TokenKey) {
         *self.shared.keys.lock().expect("no panic") =
             BTreeMap::from([(kid.to_owned(), key.jwk(kid).expect("a key of ours"))]);
     }
 
-    /// Publishes another key, beside the present ones. Issuers do so before they sign with it (MicrosoftDocs/entra-docs,
-    /// `docs/identity-platform/signing-key-rollover.md`), and keep the earlier one for its last tokens.
+    /// Adds a key to the published key set. Real issuers publish a key before they sign with it
+    /// (MicrosoftDocs/entra-docs, `docs/identity-platform/signing-key-rollover.md`), and keep the previous key for the
+    /// tokens that it signed last.
     pub fn announce(&self, kid: &str, key: &TokenKey) {
         self.shared
             .keys
@@ -114,12 +115,11 @@ impl Idp {
             .insert(kid.to_owned(), key.jwk(kid).expect("a key of ours"));
     }
 
-    /// Changes the behaviour.
     pub fn behave(&self, manner: Manner) {
         *self.shared.manner.lock().expect("no panic") = manner;
     }
 
-    /// Returns the number of requests over accepted TLS connections.
+    /// Returns the number of requests received after a successful TLS handshake.
     pub fn requests(&self) -> usize {
         self.shared.requests.load(SeqCst)
     }
@@ -130,7 +130,8 @@ async fn serve(listener: TcpListener, acceptor: TlsAcceptor, shared: Arc<Shared>
         let acceptor = acceptor.clone();
         let shared = shared.clone();
         tokio::spawn(async move {
-            // Clients close the connection if they reject the certificate, or after reading enough.
+            // Ignore errors: a client closes the connection if it rejects the certificate or has read enough of the
+            // response.
             let _ = answer(stream, &acceptor, &shared).await;
         });
     }
@@ -148,12 +149,13 @@ async fn answer(stream: TcpStream, acceptor: &TlsAcceptor, shared: &Shared) -> R
     }
     let path = request.split(' ').nth(1).unwrap_or_default();
     let (head, body) = if path == "/keys" && !request.to_lowercase().contains("application/jwk-set+json") {
-        // The API server of Kubernetes offers its keys as this type only (kubernetes/kubernetes, `pkg/routes/openidmetadata.go`).
+        // The Kubernetes API server offers its keys with this media type only (kubernetes/kubernetes,
+        // `pkg/routes/openidmetadata.go`).
         ("406 Not Acceptable".to_owned(), String::new())
     } else {
         shared.page(path, manner)
     };
-    // As Entra answers (recorded by Azure/azure-sdk-for-js, `sdk/identity/identity/recordings`).
+    // Use the same response headers as Entra (recorded in Azure/azure-sdk-for-js, `sdk/identity/identity/recordings`).
     let usual = "cache-control: max-age=86400, private\r\ncontent-type: application/json; charset=utf-8";
     let head = format!("HTTP/1.1 {head}\r\n{usual}\r\ncontent-length: {}\r\n\r\n", body.len());
     stream.write_all(head.as_bytes()).await?;
@@ -165,9 +167,11 @@ impl Shared {
     fn page(&self, path: &str, manner: Manner) -> (String, String) {
         let ok = |body: String| ("200 OK".to_owned(), body);
         match (path, manner) {
-            // Entra names the time of the next attempt (AzureAD/microsoft-authentication-library-for-dotnet, `RetryAfterProvider.cs`).
+            // Entra sends a `Retry-After` header (AzureAD/microsoft-authentication-library-for-dotnet,
+            // `RetryAfterProvider.cs`).
             (_, Manner::Throttles) => ("429 Too Many Requests\r\nretry-after: 2".into(), String::new()),
-            // MicrosoftDocs/entra-docs, `docs/identity-platform/reference-error-codes.md`.
+            // Entra's error for an unknown tenant (MicrosoftDocs/entra-docs,
+            // `docs/identity-platform/reference-error-codes.md`).
             (_, Manner::NoTenant) => {
                 let text = "AADSTS90002: Tenant 'idp' not found.\r\nTrace ID: 0000aaaa-11bb-cccc-dd33-eeeeee333333";
                 let error = json!({"error": "invalid_tenant", "error_description": text, "error_codes": [90002]});
@@ -196,7 +200,7 @@ impl Shared {
         } else {
             keys
         };
-        // The required members (OpenID Connect Discovery 1.0, section 3), with the values of Entra.
+        // The required metadata fields (OpenID Connect Discovery 1.0, section 3), with the values that Entra uses.
         json!({
             "issuer": issuer, "jwks_uri": keys, "authorization_endpoint": format!("{base}/oauth2/v2.0/authorize"),
             "token_endpoint": format!("{base}/oauth2/v2.0/token"), "response_types_supported": ["code", "id_token"],
@@ -204,8 +208,8 @@ impl Shared {
         })
     }
 
-    /// Returns the published keys and one for encryption, which a set may contain if all of its keys name their use (OpenID Connect
-    /// Discovery 1.0, section 3, `jwks_uri`).
+    /// Returns a JWKS with the published signing keys and one encryption key. A JWKS may contain both kinds if every
+    /// key specifies its `use` (OpenID Connect Discovery 1.0, section 3, `jwks_uri`).
     fn set(&self) -> Value {
         let number = "q".repeat(342);
         let for_encryption =

@@ -1,8 +1,9 @@
-//! Harness of the black-box suites: a real `cgs node` in its own directory, members with keys, an HTTP client, and a
-//! reader of ledger chunks that shares no code with the implementation under test.
+//! Harness for the black-box test suites. It provides a real `cgs node` process in its own directory, members with
+//! keys, an HTTP client, and a ledger chunk reader that shares no code with the implementation under test.
 //!
-//! The suites use the binary in `CGS_BIN` and the Python interpreter with `ccf` in `CGS_PYTHON`; `cargo xtask test`
-//! sets both. The defaults are the binary next to the test, and the virtual environment below `target/`.
+//! The suites use the binary in `CGS_BIN` and the Python interpreter in `CGS_PYTHON`, which needs the `ccf` package.
+//! `cargo xtask test` sets both variables. The defaults are the binary next to the test executable and the virtual
+//! environment under `target/`.
 
 mod agent;
 mod api;
@@ -50,11 +51,10 @@ pub use tools::{
 };
 pub use world::World;
 
-/// The error of a test step.
+/// The error type for test steps.
 pub type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// The result of a test step.
 pub type Result<T> = std::result::Result<T, Failure>;
 
-/// The governance API version of all requests.
+/// The query parameter that selects the governance API version for all requests.
 pub const API_VERSION: &str = "api-version=2024-07-01";

@@ -1,4 +1,5 @@
-//! The logs of processes. A thread of the process writes them, so that a line can appear later than its effects.
+//! Waits for messages in process logs. A process writes its log from a separate thread, so a line can appear after the
+//! effects that it describes.
 
 use std::time::{Duration, Instant};
 
@@ -7,10 +8,10 @@ use crate::Result;
 const LIMIT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(10);
 
-/// Waits until a log, as `read` returns it, contains a text.
+/// Polls `read` until the log that it returns contains `text`.
 ///
 /// # Errors
-/// If it still does not after 20 seconds.
+/// If `text` does not appear within 60 seconds.
 pub fn wait_for_text(read: impl Fn() -> String, text: &str) -> Result<()> {
     let started = Instant::now();
     loop {

@@ -1,4 +1,4 @@
-//! Members and their keys, stored as files.
+//! Test members and their key files.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
@@ -10,28 +10,30 @@ use crypto::{Certificate, Curve, SigningKey};
 use crate::Result;
 
 const NAMES: [&str; 3] = ["member0", "member1", "member2"];
-/// The keys of these members for recovery shares, the public ones first. One takes a tenth of a second to generate, so all services of
-/// a test program have the same.
+/// Each member's cached (public, private) key pair for encrypting recovery shares. Generating a pair takes about 100
+/// ms, so all services in a test binary reuse the same pairs.
 static SHARE_KEYS: [Mutex<Option<(String, String)>>; 3] = [const { Mutex::new(None) }; 3];
 
-/// A folder with `NAME_cert.pem` and `NAME_privk.pem` for each identity, as in the conformance kit.
+/// A directory with `NAME_cert.pem` and `NAME_privk.pem` for each identity, in the layout that the conformance kit
+/// uses.
 pub struct KeyFolder {
     path: PathBuf,
 }
 
 impl KeyFolder {
-    /// Generates three members, `member0` with an encryption key, with the member data that the kit expects.
+    /// Generates three members with the member data that the conformance kit expects. Only `member0` has an encryption
+    /// key.
     ///
     /// # Errors
-    /// For errors of the file system or of key generation.
+    /// If a file system operation or key generation fails.
     pub fn generate(path: &Path) -> Result<Self> {
         Self::with_share_holders(path, 1)
     }
 
-    /// Generates three members, of which the first `holders` have encryption keys, and so recovery shares.
+    /// Generates three members. The first `holders` members have encryption keys, and therefore hold recovery shares.
     ///
     /// # Errors
-    /// As [`Self::generate`].
+    /// See [`Self::generate`].
     pub fn with_share_holders(path: &Path, holders: usize) -> Result<Self> {
         std::fs::create_dir_all(path)?;
         for name in NAMES {
@@ -57,7 +59,7 @@ impl KeyFolder {
         })
     }
 
-    /// Refers to an existing folder.
+    /// Uses an existing key folder without generating any keys.
     #[must_use]
     pub fn existing(path: &Path) -> Self {
         Self {
@@ -65,52 +67,49 @@ impl KeyFolder {
         }
     }
 
-    /// Returns the path.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Returns the three members.
+    /// Loads the three members.
     ///
     /// # Errors
-    /// If a file is missing or is not a key.
+    /// If a file is missing or cannot be parsed.
     pub fn members(&self) -> Result<Vec<Member>> {
         NAMES.iter().map(|name| Member::read(&self.path, name)).collect()
     }
 
-    /// Returns another identity in the folder.
+    /// Loads the identity called `name` from the folder.
     ///
     /// # Errors
-    /// As [`Self::members`].
+    /// See [`Self::members`].
     pub fn member(&self, name: &str) -> Result<Member> {
         Member::read(&self.path, name)
     }
 
-    /// Returns the first member's private key for recovery shares.
+    /// Returns the private key that decrypts the first member's recovery share.
     ///
     /// # Errors
-    /// If the folder has none.
+    /// If the folder does not contain that key.
     pub fn share_key(&self) -> Result<String> {
         Ok(std::fs::read_to_string(self.share_key_file(0))?)
     }
 
-    /// Returns the file with a member's private key for recovery shares.
+    /// Returns the path of the private key that decrypts a member's recovery share.
     #[must_use]
     pub fn share_key_file(&self, member: usize) -> PathBuf {
         self.path.join(format!("{}_enc_privk.pem", NAMES[member]))
     }
 }
 
-/// A member with its files.
+/// A test member with its certificate and signing key.
 pub struct Member {
-    /// Member id: hex SHA-256 of the certificate.
+    /// The member ID, which is the hex-encoded SHA-256 hash of the certificate.
     pub id: String,
-    /// Name of the files, without suffix.
+    /// The common prefix of the member's file names, as in `NAME_cert.pem`.
     pub name: String,
-    /// Path of the certificate.
     pub certificate_file: PathBuf,
-    /// Path of the private key.
     pub key_file: PathBuf,
     key: SigningKey,
 }
@@ -130,10 +129,10 @@ impl Member {
         })
     }
 
-    /// Generates an identity in a folder.
+    /// Generates a key and a self-signed certificate, and writes them to `folder`.
     ///
     /// # Errors
-    /// For errors of the file system or of key generation.
+    /// If a file system operation or key generation fails.
     pub fn create(folder: &Path, name: &str) -> Result<Self> {
         let key = SigningKey::generate(Curve::P384)?;
         let certificate = self_signed(
@@ -150,7 +149,7 @@ impl Member {
         Self::read(folder, name)
     }
 
-    /// Signs a governance message with this creation time, in seconds since 1970.
+    /// Signs a governance message with the timestamp `created_at`, in seconds since the Unix epoch.
     ///
     /// # Errors
     /// If signing fails.
@@ -160,7 +159,7 @@ impl Member {
         )?)
     }
 
-    /// Signs a governance message with the current time.
+    /// Signs a governance message, using the current time as its timestamp.
     ///
     /// # Errors
     /// If signing fails.
@@ -168,10 +167,10 @@ impl Member {
         self.sign_at(now(), kind, proposal, payload)
     }
 
-    /// Returns certificate and key as one PEM text, for a TLS client.
+    /// Returns the private key and certificate as one PEM bundle, for TLS client authentication.
     ///
     /// # Errors
-    /// For errors of the file system.
+    /// If either file cannot be read.
     pub fn tls_identity(&self) -> Result<Vec<u8>> {
         let mut pem = std::fs::read(&self.key_file)?;
         pem.push(b'\n');

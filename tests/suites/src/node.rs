@@ -1,4 +1,4 @@
-//! A node process.
+//! Starts, stops and inspects a `cgs node` process.
 
 use std::fs::{File, OpenOptions};
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 use crate::{Api, Finished, Member, Result, Settings, cgs, cgs_binary, chunks, node_binary, run, wait_for_text};
 
-/// Longer than any start or end takes on a busy machine.
+/// Long enough for a node to start or stop even on a heavily loaded machine.
 const START_LIMIT: Duration = Duration::from_secs(60);
 const STOP_LIMIT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(5);
@@ -23,10 +23,10 @@ pub struct Node {
 }
 
 impl Node {
-    /// Prepares a directory without starting the node.
+    /// Creates the node's directory and configuration file without starting the node.
     ///
     /// # Errors
-    /// For errors of the file system.
+    /// If a file system operation fails.
     pub fn prepare(directory: &Path, keys: &Path, settings: Settings) -> Result<Self> {
         std::fs::create_dir_all(directory)?;
         let config = serde_json::to_vec_pretty(&settings.node_json(keys))?;
@@ -34,8 +34,8 @@ impl Node {
         Ok(Self::prepared(directory, settings))
     }
 
-    /// Returns the node of a directory whose configuration, `node.json`, another program has written with the host and
-    /// the port of `settings`.
+    /// Uses a node directory whose `node.json` was written by another program. The host and port in that file must
+    /// match `settings`.
     #[must_use]
     pub fn prepared(directory: &Path, settings: Settings) -> Self {
         Self {
@@ -45,7 +45,7 @@ impl Node {
         }
     }
 
-    /// Starts the process without waiting for it.
+    /// Starts the node process without waiting for it to become ready.
     ///
     /// # Errors
     /// If the binary cannot be executed.
@@ -54,10 +54,10 @@ impl Node {
         self.spawn_with(log.try_clone()?, log)
     }
 
-    /// As [`Self::spawn`], with other places for standard output and standard error.
+    /// Like [`Self::spawn`], but redirects standard output to `output` and standard error to `log`.
     ///
     /// # Errors
-    /// As [`Self::spawn`].
+    /// See [`Self::spawn`].
     pub fn spawn_with(&mut self, output: impl Into<Stdio>, log: impl Into<Stdio>) -> Result<()> {
         let binary = node_binary();
         let child = Command::new(&binary)
@@ -73,19 +73,19 @@ impl Node {
         Ok(())
     }
 
-    /// Starts the process and waits until it responds.
+    /// Starts the node process and waits until it responds.
     ///
     /// # Errors
-    /// If it exits or times out; the text contains the end of its log.
+    /// If the node exits or the wait times out. The error message includes the end of the node's log.
     pub async fn start(&mut self) -> Result<()> {
         self.spawn()?;
         self.wait_until_answering().await
     }
 
-    /// Waits until `/node/network` responds.
+    /// Waits until the node responds to `/node/network`.
     ///
     /// # Errors
-    /// As [`Self::start`].
+    /// See [`Self::start`].
     pub async fn wait_until_answering(&mut self) -> Result<()> {
         let started = Instant::now();
         let mut client = None;
@@ -101,8 +101,8 @@ impl Node {
         Err(format!("the node does not answer after {START_LIMIT:?}:\n{}", self.log_end()).into())
     }
 
-    /// Returns whether the node responds. The client and the certificate that it trusts are kept for the next attempt: to create one
-    /// takes longer than a refused connection.
+    /// Returns whether the node responds. `client` caches the HTTP client and the certificate that it trusts between
+    /// attempts, because creating a client takes longer than a refused connection does.
     async fn answers(&self, client: &mut Option<(Vec<u8>, Api)>) -> bool {
         let Ok(certificate) = std::fs::read(self.service_certificate()) else {
             return false;
@@ -116,10 +116,10 @@ impl Node {
         }
     }
 
-    /// Returns whether the process has ended.
+    /// Returns whether the node process has exited.
     ///
     /// # Errors
-    /// For errors of the operating system.
+    /// If a system call fails.
     pub fn has_ended(&mut self) -> Result<bool> {
         match &mut self.child {
             Some(child) => Ok(child.try_wait()?.is_some()),
@@ -127,10 +127,10 @@ impl Node {
         }
     }
 
-    /// Kills the process with SIGKILL.
+    /// Kills the node process with SIGKILL.
     ///
     /// # Errors
-    /// For errors of the operating system.
+    /// If a system call fails.
     pub fn kill(&mut self) -> Result<()> {
         if let Some(mut child) = self.child.take() {
             child.kill()?;
@@ -139,10 +139,10 @@ impl Node {
         Ok(())
     }
 
-    /// Sends a signal to the process.
+    /// Sends a signal to the node process.
     ///
     /// # Errors
-    /// For errors of the operating system, and if it is not running.
+    /// If the node is not running, or a system call fails.
     pub fn signal(&self, signal: Signal) -> Result<()> {
         let child = self.child.as_ref().ok_or("the node does not run")?;
         Ok(kill_process(Pid::from_child(child), signal)?)
@@ -177,25 +177,25 @@ impl Node {
         self.run_while_suspended(|| chunks::read(&self.ledger()))
     }
 
-    /// Takes the reading end of the pipe that [`Self::spawn_with`] got for standard error.
+    /// Takes the read end of the standard error pipe, if [`Self::spawn_with`] was called with a pipe.
     pub fn take_log(&mut self) -> Option<ChildStderr> {
         self.child.as_mut()?.stderr.take()
     }
 
-    /// Ends the process with SIGABRT, like a process that detects an internal error.
+    /// Terminates the node process with SIGABRT, as if it had detected an internal error.
     ///
     /// # Errors
-    /// For errors of the operating system, and if it is not running.
+    /// If the node is not running, or a system call fails.
     pub fn abort(&mut self) -> Result<ExitStatus> {
         let mut child = self.child.take().ok_or("the node does not run")?;
         kill_process(Pid::from_child(&child), Signal::ABORT)?;
         Ok(child.wait()?)
     }
 
-    /// Sends SIGTERM and waits until the process exits.
+    /// Sends SIGTERM and waits until the node process exits.
     ///
     /// # Errors
-    /// If it times out, or exits with a status other than 0.
+    /// If the wait times out, or the process exits with a non-zero status.
     pub async fn stop(&mut self) -> Result<()> {
         let Some(child) = &mut self.child else { return Ok(()) };
         let pid = Pid::from_child(child);
@@ -218,13 +218,12 @@ impl Node {
         .into())
     }
 
-    /// Returns the process id.
     #[must_use]
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
     }
 
-    /// Creates a client of this node, for a member or without a certificate.
+    /// Creates an HTTP client for this node. The client presents the certificate of `member`, if given.
     ///
     /// # Errors
     /// If the node has not written its service certificate yet.
@@ -238,40 +237,38 @@ impl Node {
         format!("https://{}:{}", self.settings.host, self.settings.port)
     }
 
-    /// Returns the settings.
     #[must_use]
     pub fn settings(&self) -> &Settings {
         &self.settings
     }
 
-    /// Returns the TCP port.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.settings.port
     }
 
-    /// Returns the directory with all files of this node.
+    /// Returns the directory that contains all of this node's files.
     #[must_use]
     pub fn directory(&self) -> &Path {
         &self.directory
     }
 
-    /// Returns the directory of the chunk files.
+    /// Returns the directory that contains the ledger chunk files.
     #[must_use]
     pub fn ledger(&self) -> PathBuf {
         self.directory.join("ledger")
     }
 
-    /// Returns the path of the service certificate, which the node writes at its first start.
+    /// Returns the path of the service certificate, which the node writes when it first starts.
     #[must_use]
     pub fn service_certificate(&self) -> PathBuf {
         self.directory.join("service_cert.pem")
     }
 
-    /// Runs `cgs login PROFILE` as a member, with additional arguments.
+    /// Runs `cgs login PROFILE` as `member`, with the extra arguments in `more`.
     ///
     /// # Errors
-    /// As [`cgs`].
+    /// See [`cgs`].
     pub fn log_in(&self, profiles: &Path, profile: &str, member: &Member, more: &[&str]) -> Result<Finished> {
         let files = [&self.service_certificate(), &member.certificate_file, &member.key_file];
         let [service, certificate, key] = files.map(|file| file.display().to_string());
@@ -299,10 +296,10 @@ impl Node {
             .unwrap_or_default()
     }
 
-    /// Waits for a text in the log.
+    /// Waits until the node's log contains `text`.
     ///
     /// # Errors
-    /// If it does not appear.
+    /// If `text` does not appear before the timeout.
     pub fn has_logged(&self, text: &str) -> Result<()> {
         wait_for_text(|| self.log(), text)
     }

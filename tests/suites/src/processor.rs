@@ -1,5 +1,5 @@
-//! A simulated SEV-SNP processor, which signs reports for any key. Recorded evidence binds one key only, so a node could
-//! not start twice with it.
+//! A simulated SEV-SNP CPU that signs attestation reports for any key. Recorded evidence is bound to a single key, so a
+//! node could not use it to start twice.
 
 mod chip;
 mod guest;
@@ -16,17 +16,18 @@ use crate::Result;
 use chip::{Chip, Claims};
 pub use guest::guest_evidence;
 
-/// Size of the largest request of a node, with room to spare.
+/// Upper bound on the size of a node's request in bytes, with some headroom.
 const MAX_REQUEST: usize = 64 << 10;
 
-/// A processor behind an attestation agent on 127.0.0.1 (`attestation.snp_agent_url`), which serves as long as the test
-/// process runs. Test builds accept its reports (feature `simulated-processor` of the crate `attestation`).
+/// A simulated SEV-SNP CPU behind an attestation agent on 127.0.0.1 (`attestation.snp_agent_url`). The agent runs until
+/// the test process exits. Test builds accept its reports because they enable the `simulated-processor` feature of the
+/// `attestation` crate.
 pub struct Processor {
     url: String,
 }
 
 impl Processor {
-    /// Starts the agent of a guest.
+    /// Starts an attestation agent for a guest with the default claims.
     ///
     /// # Errors
     /// If there is no free port, or a certificate cannot be issued.
@@ -34,10 +35,10 @@ impl Processor {
         Self::of(Claims::default())
     }
 
-    /// Starts the agent of a guest with this launch measurement and host data.
+    /// Starts an attestation agent for a guest with the given launch measurement and host data.
     ///
     /// # Errors
-    /// As [`Self::start`].
+    /// See [`Self::start`].
     pub fn of_guest(measurement: [u8; 48], host_data: [u8; 32]) -> Result<Self> {
         Self::of(Claims {
             measurement,
@@ -63,13 +64,14 @@ impl Processor {
         Ok(Self { url })
     }
 
-    /// Returns the section `attestation` of a node's configuration.
+    /// Returns the `attestation` section of a node configuration that uses this agent.
     #[must_use]
     pub fn settings(&self) -> Value {
         json!({"snp_agent_url": self.url})
     }
 
-    /// Returns the arguments of `cgs login` with which members expect the guest of [`Self::start`].
+    /// Returns the `cgs login` arguments that require the measurement and host data of the default guest (see
+    /// [`Self::start`]).
     #[must_use]
     pub fn expectations() -> [String; 4] {
         let Claims {
@@ -147,7 +149,8 @@ mod tests {
         assert_eq!(proven.snp.unwrap().report.host_data(), Claims::default().host_data);
     }
 
-    /// `cargo xtask dist` fails if its binary accepts this report. Here it must verify, or that would mean nothing.
+    /// `cargo xtask dist` fails if the release binary accepts this report. That check is only meaningful if test builds
+    /// accept the same report.
     #[test]
     fn test_builds_accept_the_recorded_report() {
         let sample = repository().join("tests/data/attestation/simulated");

@@ -1,4 +1,4 @@
-//! Recorded responses to reads, for comparison with those of the same service later.
+//! Records a service's responses to read requests, so that they can be compared with its later responses.
 
 use std::{
     collections::BTreeMap,
@@ -10,10 +10,10 @@ use serde_json::Value;
 
 use crate::{API_VERSION, Api, Result};
 
-/// Limit for the time in which a service indexes its ledger.
+/// Maximum time to wait for a service to index its ledger.
 const INDEX_LIMIT: Duration = Duration::from_secs(60);
 
-/// Reads without parameters.
+/// Read requests that take no parameters.
 const READS: [&str; 7] = [
     "GET /app/contracts",
     "GET /app/memberdocuments",
@@ -23,9 +23,9 @@ const READS: [&str; 7] = [
     "POST /app/oidc/issuerInfo",
     "POST /app/signing/info",
 ];
-/// Reads of the service's settings.
+/// Endpoints under `/gov/service/` that return the service's settings.
 const GOVERNANCE_READS: [&str; 4] = ["members", "constitution", "jwk", "users"];
-/// Reads of one contract.
+/// Read requests to send for each contract, as (method, path suffix).
 const CONTRACT_READS: [(&str, &str); 7] = [
     ("POST", ""),
     ("POST", "/cleanroompolicy"),
@@ -36,15 +36,16 @@ const CONTRACT_READS: [(&str, &str); 7] = [
     ("GET", "/releases"),
 ];
 
-/// The responses of a service by request (`METHOD PATH`): status and body.
+/// The status and body of a service's responses, keyed by request (`METHOD PATH`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReadableState(BTreeMap<String, (u16, String)>);
 
 impl ReadableState {
-    /// Reads contracts with their policies, secrets and releases, documents, identities, keys and members.
+    /// Records the service's contracts (with their policies, secrets and key releases), documents, identities, keys and
+    /// members.
     ///
     /// # Errors
-    /// If there is no response.
+    /// If the service does not respond.
     pub async fn read(api: &Api) -> Result<Self> {
         let mut requests: Vec<String> = READS.map(str::to_owned).to_vec();
         requests.extend(GOVERNANCE_READS.map(|name| format!("GET /gov/service/{name}?{API_VERSION}")));
@@ -72,25 +73,25 @@ impl ReadableState {
         Ok(Self(answers))
     }
 
-    /// Parses recorded responses: an object with a list of status and body for each request.
+    /// Parses recorded responses from a JSON object that maps each request to `[status, body]`.
     ///
     /// # Errors
-    /// If the text has another format.
+    /// If the input is not in that format.
     pub fn from_json(text: &[u8]) -> Result<Self> {
         Ok(Self(serde_json::from_slice(text)?))
     }
 
-    /// Returns the recorded responses with status 200.
+    /// Returns the number of recorded responses with status 200.
     #[must_use]
     pub fn found(&self) -> usize {
         self.0.values().filter(|(status, _)| *status == 200).count()
     }
 
-    /// Repeats all requests, and describes each response that differs. Requests in `except` (`METHOD PATH`, without a
-    /// query) are skipped.
+    /// Repeats the recorded requests, and describes each response that has changed. Requests in `except`
+    /// (`METHOD PATH`, without the query string) are skipped.
     ///
     /// # Errors
-    /// If there is no response.
+    /// If the service does not respond.
     pub async fn differences(&self, api: &Api, except: &[&str]) -> Result<Vec<String>> {
         let mut found = Vec::new();
         for (request, before) in &self.0 {
@@ -109,7 +110,7 @@ impl ReadableState {
     }
 }
 
-/// Repeats a request while the service indexes its ledger, as it does once after an upgrade.
+/// Sends a request, and retries while the service is indexing its ledger. Indexing happens once after an upgrade.
 async fn ask_indexed(api: &Api, request: &str) -> Result<(u16, String)> {
     let started = Instant::now();
     loop {
@@ -134,7 +135,7 @@ async fn ask(api: &Api, request: &str) -> Result<(u16, String)> {
     Ok((answer.status, String::from_utf8_lossy(&answer.body).into_owned()))
 }
 
-/// Parses an answer, without what those of earlier releases did not have.
+/// Parses a response body and removes the fields that older software versions did not return.
 fn without_additions(answer: &str) -> Value {
     let Ok(mut value) = serde_json::from_str::<Value>(answer) else {
         return answer.into();
@@ -151,7 +152,7 @@ fn without_additions(answer: &str) -> Value {
     value
 }
 
-/// Returns the ids of a list, which is an array or the member `value`.
+/// Returns the IDs in a list response, which is either an array or an object with a `value` array.
 fn ids(list: &Value) -> Vec<String> {
     let items = list.as_array().or_else(|| list["value"].as_array());
     items

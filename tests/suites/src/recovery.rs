@@ -1,4 +1,4 @@
-//! Recovery of a service from its ledger, with the requests of CCF.
+//! Recovers a service from its ledger, using CCF's recovery API.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -8,17 +8,17 @@ use serde_json::{Value, json};
 
 use crate::{API_VERSION, Answer, Api, Consortium, KeyFolder, Node, Result, Settings, action, copy_directory};
 
-/// Time limit for reading the private tables.
+/// Maximum time to wait for a recovering node to read the private tables.
 const PRIVATE_LIMIT: Duration = Duration::from_secs(60);
-/// Name of the copy of the earlier service certificate.
+/// File name for the copy of the previous service certificate.
 const EARLIER: &str = "previous_service_cert.pem";
 
 impl Node {
-    /// Prepares a node that recovers a service from a copy of its chunk files, in a directory without any other file.
-    /// `earlier` is the certificate of that service.
+    /// Prepares a node that recovers a service from a copy of its ledger chunks, in a directory with no other files.
+    /// `earlier` is the previous service certificate.
     ///
     /// # Errors
-    /// For errors of the file system.
+    /// If a file system operation fails.
     pub fn recovering(directory: &Path, ledger: &Path, earlier: &str, settings: Settings) -> Result<Self> {
         copy_directory(ledger, &directory.join("ledger"))?;
         std::fs::write(directory.join(EARLIER), earlier)?;
@@ -37,12 +37,12 @@ impl Node {
     /// Returns the service certificate that the node has written.
     ///
     /// # Errors
-    /// If there is none yet.
+    /// If the node has not written the certificate yet.
     pub fn identity(&self) -> Result<String> {
         Ok(std::fs::read_to_string(self.service_certificate())?)
     }
 
-    /// Returns `service_status`.
+    /// Returns the `service_status` field from `/node/network`.
     ///
     /// # Errors
     /// If the node does not respond.
@@ -53,10 +53,11 @@ impl Node {
 }
 
 impl Consortium {
-    /// Votes to open a recovered service; the proposal names both identities.
+    /// Votes to open a recovered service. The proposal specifies both the previous service certificate (`earlier`) and
+    /// the new one.
     ///
     /// # Errors
-    /// As [`Self::pass`].
+    /// See [`Self::pass`].
     pub async fn consent(&self, node: &Node, earlier: &str) -> Result<()> {
         let identities = json!({"previous_service_identity": earlier, "next_service_identity": node.identity()?});
         self.pass(&node.api(None)?, &[action("transition_service_to_open", &identities)])
@@ -64,10 +65,10 @@ impl Consortium {
             .map(drop)
     }
 
-    /// Fetches and decrypts the recovery share of the member with this index.
+    /// Fetches and decrypts the recovery share of the member at index `member`.
     ///
     /// # Errors
-    /// If the member has none, or no key for it.
+    /// If the member has no share, or no key to decrypt it.
     pub async fn share(&self, api: &Api, keys: &KeyFolder, member: usize) -> Result<Vec<u8>> {
         let path = format!(
             "/gov/recovery/encrypted-shares/{}?{API_VERSION}",
@@ -79,10 +80,10 @@ impl Consortium {
         Ok(crypto::wrap::rsa_oaep_decrypt(&key, &encrypted)?.to_vec())
     }
 
-    /// Submits a recovery share as the member with this index.
+    /// Submits a recovery share as the member at index `member`.
     ///
     /// # Errors
-    /// If there is no response.
+    /// If the service does not respond.
     pub async fn submit_share(&self, api: &Api, member: usize, share: &[u8]) -> Result<Answer> {
         let member = &self.members[member];
         let payload = json!({"share": STANDARD.encode(share)}).to_string();
@@ -94,11 +95,12 @@ impl Consortium {
         .await
     }
 
-    /// Takes all steps that are left until a recovered service is open: the vote, the shares of the first members, the
-    /// private tables. The others confirm its state afterwards, so that clean rooms get what belongs to them.
+    /// Performs the remaining recovery steps: votes to open the service, submits shares starting with the first member,
+    /// and waits for the private tables to be read. The other members then confirm the recovered state, so that their
+    /// resources can be released to clean rooms.
     ///
     /// # Errors
-    /// If the service rejects a request, or is not open in time.
+    /// If the service rejects a request, or does not open in time.
     pub async fn recover(&self, node: &Node, keys: &KeyFolder, earlier: &str) -> Result<()> {
         if node.status().await? == "Recovering" {
             self.consent(node, earlier).await?;
@@ -127,10 +129,10 @@ impl Consortium {
     }
 }
 
-/// Waits until the application of a recovered service responds.
+/// Waits until the application of a recovered service is ready.
 ///
 /// # Errors
-/// If the node ends, or after a minute.
+/// If the node exits, or is not ready within a minute.
 pub async fn wait_until_recovered(node: &Node) -> Result<()> {
     let api = node.api(None)?;
     let started = Instant::now();

@@ -1,4 +1,4 @@
-//! Recovery of ledger secrets as in a disaster recovery: from the ledger and the private keys of the share holders.
+//! Recovers ledger secrets the way disaster recovery does, from the ledger and the share holders' private keys.
 
 mod shares;
 
@@ -15,20 +15,21 @@ use crate::Result;
 use crate::chunks::Entry;
 
 const HISTORY: &str = "public:ccf.internal.historical_encrypted_ledger_secret";
-/// Label in CCF's derivation of commit secrets. CCF's source has a longer label, of which eight bytes are used.
+/// The label that CCF uses to derive commit secrets. The label in CCF's source is longer, but only its first eight
+/// bytes are used.
 const COMMIT_LABEL: &[u8] = b"Commit S";
 
-/// The ledger secrets by first sequence number.
+/// The ledger secrets, keyed by the first sequence number that each one encrypts.
 pub struct Secrets {
     by_first_seqno: BTreeMap<u64, [u8; 32]>,
 }
 
 impl Secrets {
-    /// Unwraps the latest secret with the last shares in the ledger, one of which must be for this key and sufficient,
-    /// and follows the chain back from there.
+    /// Recovers all ledger secrets. Unwraps the latest secret from the ledger's most recent share set, then decrypts
+    /// the chain of older secrets. `share_key` must decrypt a share that is sufficient on its own.
     ///
     /// # Errors
-    /// If shares or links are missing or cannot be decrypted.
+    /// If a share or a link in the chain is missing or cannot be decrypted.
     pub fn recover(entries: &[Entry], share_key: &str) -> Result<Self> {
         let issued = Issued::last(entries)?;
         let holder = issued.holders().next().ok_or("nobody holds a share")?;
@@ -36,10 +37,10 @@ impl Secrets {
         Self::walk(entries, issued.unwrap(&[share])?)
     }
 
-    /// Follows the chain back from the latest secret.
+    /// Starting from the latest ledger secret, decrypts each older secret in turn.
     ///
     /// # Errors
-    /// If a link is missing or cannot be decrypted.
+    /// If a link in the chain is missing or cannot be decrypted.
     pub fn walk(entries: &[Entry], latest: [u8; 32]) -> Result<Self> {
         let mut by_first_seqno = BTreeMap::new();
         let mut current = latest;
@@ -55,26 +56,24 @@ impl Secrets {
         Ok(Self { by_first_seqno })
     }
 
-    /// Returns the number of secrets.
     #[must_use]
     pub fn count(&self) -> usize {
         self.by_first_seqno.len()
     }
 
-    /// Returns all secrets.
     pub fn all(&self) -> impl Iterator<Item = &[u8; 32]> {
         self.by_first_seqno.values()
     }
 
-    /// Returns the first sequence number of each secret.
+    /// Returns the first sequence number that each secret encrypts.
     pub fn starts(&self) -> impl Iterator<Item = u64> {
         self.by_first_seqno.keys().copied()
     }
 
-    /// Returns the secret of a sequence number.
+    /// Returns the ledger secret that encrypts the transaction at `seqno`.
     ///
     /// # Errors
-    /// For sequence number 0.
+    /// If `seqno` is 0.
     pub fn of(&self, seqno: u64) -> Result<[u8; 32]> {
         let (_, secret) = self
             .by_first_seqno
@@ -84,7 +83,7 @@ impl Secrets {
         Ok(*secret)
     }
 
-    /// Decrypts an entry, which proves that the secret is the right one.
+    /// Decrypts a ledger entry. Success proves that the recovered secret is correct.
     ///
     /// # Errors
     /// If decryption fails.
@@ -92,10 +91,11 @@ impl Secrets {
         open_with(self.of(entry.seqno)?, entry)
     }
 
-    /// Returns the commit evidence of a transaction, which its receipt discloses and whose digest is in the entry.
+    /// Derives a transaction's commit evidence. The receipt discloses this value, and the ledger entry contains its
+    /// digest.
     ///
     /// # Errors
-    /// For sequence number 0.
+    /// If the entry's sequence number is 0.
     pub fn commit_evidence(&self, entry: &Entry) -> Result<String> {
         let commit_secret = crypto::hmac_sha256(&self.of(entry.seqno)?, COMMIT_LABEL);
         let nonce = crypto::hmac_sha256(&commit_secret, entry.id().as_bytes());
@@ -103,10 +103,10 @@ impl Secrets {
     }
 }
 
-/// Decrypts an entry with this secret.
+/// Decrypts a ledger entry with the given secret.
 ///
 /// # Errors
-/// If it was encrypted with another one.
+/// If the entry was encrypted with a different secret.
 pub fn open_with(secret: [u8; 32], entry: &Entry) -> Result<Vec<u8>> {
     let mut data = entry.private.clone();
     AesKey::from_bytes(secret)?
@@ -121,7 +121,8 @@ fn single_value(entry: &Entry, table: &str) -> Result<Option<Value>> {
     Ok(value.map(|value| serde_json::from_slice(value)).transpose()?)
 }
 
-/// (first seqno of the newer secret, version of the older one, the older one encrypted with the newer).
+/// A link in the chain of ledger secrets: the newer secret's first sequence number, the older secret's version, and the
+/// older secret encrypted with the newer secret.
 type Link = (u64, u64, Vec<u8>);
 
 fn chain(entries: &[Entry]) -> Result<Vec<Link>> {

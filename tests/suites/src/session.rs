@@ -1,4 +1,4 @@
-//! A single TLS connection that stays open, unlike those of a pooling client.
+//! A single persistent TLS connection, for tests that cannot use a client with a connection pool.
 
 use std::sync::Arc;
 
@@ -15,12 +15,10 @@ use tokio_rustls::client::TlsStream;
 
 use crate::{Answer, Member, Node, Result};
 
-/// Protocol of a connection.
+/// The HTTP version of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protocol {
-    /// HTTP/1.1
     Http1,
-    /// HTTP/2
     Http2,
 }
 
@@ -29,17 +27,17 @@ enum Sender {
     Http2(http2::SendRequest<Full<Bytes>>),
 }
 
-/// A connection of one caller. After it is closed, requests fail instead of opening a new one.
+/// One caller's connection to a node. Once the connection is closed, requests fail instead of reconnecting.
 pub struct Session {
     base: String,
     sender: Sender,
 }
 
 impl Session {
-    /// Connects, and presents the member's certificate, if any.
+    /// Connects to the node, presenting the member's certificate if one is given.
     ///
     /// # Errors
-    /// If the node rejects the connection, or selects another protocol.
+    /// If the node rejects the connection, or negotiates a different protocol.
     pub async fn open(node: &Node, member: Option<&Member>, protocol: Protocol) -> Result<Self> {
         let base = node.url();
         let address = base.trim_start_matches("https://").to_owned();

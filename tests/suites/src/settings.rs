@@ -1,37 +1,37 @@
-//! Node settings of a suite.
+//! Node configuration for the test suites.
 
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
-/// The settings of a node. The defaults match the conformance kit.
+/// The settings of a test node. The defaults match the conformance kit.
 #[derive(Clone)]
 pub struct Settings {
     /// The TCP port on 127.0.0.1.
     pub port: u16,
     /// The host name or address that clients use.
     pub host: String,
-    /// `ledger.chunk_size`: a chunk is closed at the first signature beyond this size.
+    /// `ledger.chunk_size`. A chunk is closed at the first signature after it exceeds this size.
     pub chunk_size: String,
     /// `admin.bind_address`, if enabled.
     pub admin: Option<String>,
-    /// `node_certificate.initial_validity_days`
+    /// The `node_certificate.initial_validity_days` setting.
     pub node_certificate_days: u32,
     /// `jwt.key_refresh_interval`, if not the default.
     pub jwt_key_refresh_interval: Option<String>,
     /// `clean_rooms.releases_per_second`, if not the default.
     pub releases_per_second: Option<u32>,
-    /// `attestation`, if configured.
+    /// The `attestation` section, if configured.
     pub attestation: Option<Value>,
-    /// `command.start.service_configuration.recovery_threshold`
+    /// The `command.start.service_configuration.recovery_threshold` setting.
     pub recovery_threshold: u64,
     /// `command.start.resume`, if not the default.
     pub resume: Option<&'static str>,
-    /// `command.recover` of a node that recovers a service instead of creating one.
+    /// The `command.recover` section. If set, the node recovers a service instead of creating one.
     pub recover: Option<Value>,
-    /// `command.join.target_rpc_address` of a node that joins a service instead of creating one.
+    /// `command.join.target_rpc_address`. If set, the node joins a service instead of creating one.
     pub join: Option<String>,
-    /// `command.join.code_transparent_statement_path`, if the node has one.
+    /// `command.join.code_transparent_statement_path`, if the joining node presents a transparent statement.
     pub join_statement: Option<PathBuf>,
     /// Log filter (`CGS_LOG`), if not the default.
     pub log: Option<String>,
@@ -61,7 +61,7 @@ impl Settings {
         })
     }
 
-    /// Returns the node configuration in CCF's format. Relative paths start from the directory of the node.
+    /// Returns the node configuration in CCF's format. Relative paths are resolved against the node's directory.
     #[must_use]
     pub fn node_json(&self, keys: &Path) -> Value {
         let address = format!("127.0.0.1:{}", self.port);
@@ -127,7 +127,7 @@ impl Settings {
     }
 }
 
-/// The members of a key folder. Those with an encryption key hold recovery shares.
+/// Returns the initial members' configuration for a key folder. Members with an encryption key hold recovery shares.
 fn members(keys: &Path) -> Value {
     let member = |number: usize| {
         let mut member = json!({

@@ -1,4 +1,4 @@
-//! Tokens and the keys of their issuers.
+//! Creates JWTs and issuer signing keys for tests.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -11,11 +11,9 @@ use crate::Result;
 
 /// A key for signing tokens.
 pub enum TokenKey {
-    /// RSA with 2048 bits, both keys in PEM.
+    /// A 2048-bit RSA key pair in PEM format.
     Rsa {
-        /// The public key.
         public: String,
-        /// The private key.
         private: String,
     },
     /// ECDSA on P-256.
@@ -26,7 +24,7 @@ impl TokenKey {
     /// Generates an RSA key.
     ///
     /// # Errors
-    /// For errors of key generation.
+    /// If key generation fails.
     pub fn rsa() -> Result<Self> {
         let (public, private) = crypto::wrap::generate_rsa_pair()?;
         Ok(Self::Rsa {
@@ -35,10 +33,10 @@ impl TokenKey {
         })
     }
 
-    /// Generates a key on P-256.
+    /// Generates a P-256 key.
     ///
     /// # Errors
-    /// For errors of key generation.
+    /// If key generation fails.
     pub fn ec() -> Result<Self> {
         Ok(Self::Ec(SigningKey::generate(Curve::P256)?))
     }
@@ -46,14 +44,15 @@ impl TokenKey {
     /// Returns the public key as a JSON Web Key (RFC 7517).
     ///
     /// # Errors
-    /// If the PEM text of an RSA key is malformed.
+    /// If the PEM encoding of an RSA key is malformed.
     pub fn jwk(&self, kid: &str) -> Result<Value> {
         let number = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
         Ok(match self {
             Self::Rsa { public, .. } => {
                 let text: String = public.lines().filter(|line| !line.starts_with('-')).collect();
                 let der = STANDARD.decode(text)?;
-                // A key of 2048 bits ends with its modulus and the exponent 65537 (02 03 01 00 01).
+                // The DER encoding of a 2048-bit key ends with the modulus, followed by the exponent 65537 (02 03 01 00
+                // 01).
                 let modulus = &der[der.len() - 261..der.len() - 5];
                 json!({"kty": "RSA", "kid": kid, "use": "sig", "n": number(modulus), "e": "AQAB"})
             }
@@ -65,10 +64,10 @@ impl TokenKey {
         })
     }
 
-    /// Creates a token with these claims, in addition to the standard claims of `issuer`.
+    /// Signs a JWT from `issuer` that contains `claims` in addition to the standard `iss`, `nbf` and `exp` claims.
     ///
     /// # Errors
-    /// For errors of signing.
+    /// If signing fails.
     pub fn token(&self, kid: &str, issuer: &str, claims: &Value) -> Result<String> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
         let mut payload = json!({"iss": issuer, "nbf": now - 10, "exp": now + 600});

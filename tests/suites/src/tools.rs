@@ -1,4 +1,4 @@
-//! Paths and external programs.
+//! Locates test files and runs external programs.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ pub fn repository() -> PathBuf {
     here.parent().and_then(Path::parent).unwrap_or(here).to_path_buf()
 }
 
-/// Returns the binary under test.
+/// Returns the path of the `cgs` binary under test.
 #[must_use]
 pub fn cgs_binary() -> PathBuf {
     match std::env::var_os("CGS_BIN") {
@@ -40,10 +40,10 @@ pub fn sidecar_binary() -> PathBuf {
     std::env::var_os("CGS_SIDECAR_BIN").map_or_else(cgs_binary, PathBuf::from)
 }
 
-/// Runs a `cgs` command with a profile directory.
+/// Runs a `cgs` command with `profiles` as the profile directory.
 ///
 /// # Errors
-/// As [`run`].
+/// See [`run`].
 pub fn cgs(profiles: &Path, arguments: &[&str]) -> Result<Finished> {
     run(Command::new(cgs_binary())
         .arg("--profile-dir")
@@ -51,21 +51,21 @@ pub fn cgs(profiles: &Path, arguments: &[&str]) -> Result<Finished> {
         .args(arguments))
 }
 
-/// A process that is killed when this is dropped.
+/// A child process that is killed when the guard is dropped.
 pub struct Running(pub Child);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may already have exited.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
-/// Runs `cgs audit report` on a ledger, with more arguments.
+/// Runs `cgs audit report` on a ledger, with the extra arguments in `more`.
 ///
 /// # Errors
-/// As [`run`].
+/// See [`run`].
 pub fn audit_report(ledger: &Path, service_certificate: &Path, more: &[&str]) -> Result<Finished> {
     run(Command::new(cgs_binary())
         .args(["--profile-dir", "none", "audit", "report"])
@@ -75,16 +75,17 @@ pub fn audit_report(ledger: &Path, service_certificate: &Path, more: &[&str]) ->
         .args(more))
 }
 
-/// Runs the second audit, `tools/audit/recompute.mjs`, on a ledger, with more arguments.
+/// Runs the independent audit implementation, `tools/audit/recompute.mjs`, on a ledger, with the extra arguments in
+/// `more`.
 ///
 /// # Errors
-/// As [`run`].
+/// See [`run`].
 pub fn recompute(ledger: &Path, more: &[&str]) -> Result<Finished> {
     let program = repository().join("tools/audit/recompute.mjs");
     run(Command::new("node").arg(program).arg(ledger).args(more))
 }
 
-/// Returns a Python interpreter with `ccf`, `cryptography` and `cbor2<6`.
+/// Returns the path of a Python interpreter that has `ccf`, `cryptography` and `cbor2<6` installed.
 #[must_use]
 pub fn python() -> PathBuf {
     match std::env::var_os("CGS_PYTHON") {
@@ -93,10 +94,11 @@ pub fn python() -> PathBuf {
     }
 }
 
-/// Runs a script of `tests/interop` with each package of CCF, 6.0 and 7.0, and returns the outcomes.
+/// Runs a script from `tests/interop` with versions 6.0 and 7.0 of the `ccf` Python package, and returns the output of
+/// each run.
 ///
 /// # Errors
-/// As [`run`].
+/// See [`run`].
 pub fn run_with_ccf(script: &str, arguments: &[&Path]) -> Result<Vec<Finished>> {
     let script = repository().join("tests/interop").join(script);
     python_with_ccf()
@@ -105,10 +107,10 @@ pub fn run_with_ccf(script: &str, arguments: &[&Path]) -> Result<Vec<Finished>> 
         .collect()
 }
 
-/// Reads a ledger with the program `read_ledger` of each package of CCF, which verifies it.
+/// Verifies a ledger with the `read_ledger` tool from each version of the `ccf` Python package.
 ///
 /// # Errors
-/// It does not verify.
+/// If the ledger fails verification.
 pub fn read_ledger_with_ccf(ledger: &Path) -> Result<()> {
     for mut python in python_with_ccf() {
         let read = run(python.args(["-m", "ccf.read_ledger", "--uncommitted"]).arg(ledger))?;
@@ -136,7 +138,8 @@ pub fn run_with_statements(script: &str, arguments: &[&str]) -> Result<Finished>
         .args(arguments))
 }
 
-/// Returns Python with each package: the newer one has a folder of its own beside the environment's.
+/// Returns a Python command for each version of the `ccf` package. The newer version is installed in its own `ccf7`
+/// directory, separately from the virtual environment's packages.
 fn python_with_ccf() -> [Command; 2] {
     let python = python();
     let newer = python
@@ -148,17 +151,17 @@ fn python_with_ccf() -> [Command; 2] {
     [Command::new(&python), with_newer]
 }
 
-/// Returns the genuine evidence for the clean room in the conformance scenario.
+/// Returns the directory with real attestation evidence for the clean room in the conformance scenario.
 #[must_use]
 pub fn evidence() -> PathBuf {
     repository().join("tests/data/attestation/caci/encryption")
 }
 
-/// Creates an empty directory below `target/suites`. The files of a previous run are deleted; those of this run remain
-/// for inspection after a failure.
+/// Creates an empty directory under `target/suites`, deleting any files from a previous run. The directory is not
+/// cleaned up afterwards, so that it can be inspected after a failure.
 ///
 /// # Errors
-/// For errors of the file system.
+/// If a file system operation fails.
 pub fn scratch(name: &str) -> Result<PathBuf> {
     let directory = target_directory().join("suites").join(name);
     if directory.exists() {
@@ -172,10 +175,10 @@ fn target_directory() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| repository().join("target"), PathBuf::from)
 }
 
-/// Copies a directory file by file, as a host can, while nothing writes to it.
+/// Recursively copies a directory, as a node's host could. The directory must not be written to during the copy.
 ///
 /// # Errors
-/// For errors of the file system.
+/// If a file system operation fails.
 pub fn copy_directory(from: &Path, to: &Path) -> Result<()> {
     std::fs::create_dir_all(to)?;
     for entry in std::fs::read_dir(from)? {
@@ -192,22 +195,20 @@ pub fn copy_directory(from: &Path, to: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The result of a program.
+/// The exit code and output of a program that has finished.
 #[derive(Debug)]
 pub struct Finished {
-    /// The exit status; -1 after a signal.
+    /// The exit code, or -1 if the program was terminated by a signal.
     pub code: i32,
-    /// Standard output.
     pub stdout: String,
-    /// Standard error.
     pub stderr: String,
 }
 
 impl Finished {
-    /// Returns the output if the program succeeded.
+    /// Returns the standard output if the program succeeded.
     ///
     /// # Errors
-    /// Otherwise; the text contains the complete output.
+    /// If the exit code is not 0. The error message includes the program's complete output.
     pub fn succeeded(self, what: &str) -> Result<String> {
         if self.code == 0 {
             return Ok(self.stdout);
@@ -216,10 +217,10 @@ impl Finished {
     }
 }
 
-/// Runs a program to its end, within [`PROGRAM_LIMIT`].
+/// Runs a program to completion, with a timeout of [`PROGRAM_LIMIT`].
 ///
 /// # Errors
-/// If it cannot be started, or is killed after the time limit.
+/// If the program cannot be started, or is killed because it timed out.
 pub fn run(command: &mut Command) -> Result<Finished> {
     let name = command.get_program().display().to_string();
     let started = Instant::now();
@@ -254,7 +255,7 @@ pub fn run(command: &mut Command) -> Result<Finished> {
     })
 }
 
-/// Output that a thread reads from a pipe, so that the program never blocks on it.
+/// Drains a program's output pipe on a background thread, so that the program never blocks on a full pipe.
 struct Collected(Option<JoinHandle<String>>);
 
 impl Collected {
@@ -267,7 +268,7 @@ fn collect(pipe: Option<impl Read + Send + 'static>) -> Collected {
     Collected(pipe.map(|mut pipe| {
         std::thread::spawn(move || {
             let mut bytes = Vec::new();
-            // After a failure, the partial output is still useful.
+            // Ignore read errors, because partial output is still useful.
             let _ = pipe.read_to_end(&mut bytes);
             String::from_utf8_lossy(&bytes).into_owned()
         })

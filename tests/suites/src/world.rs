@@ -1,45 +1,44 @@
-//! An open service with data of every kind, and callers of every kind.
+//! A test fixture: an open service with every kind of data and every kind of caller.
 
 use serde_json::{Value, json};
 
 use crate::{Answer, Api, CleanRoom, Consortium, KeyFolder, Member, Node, Result, Settings, TokenKey, action, scratch};
 
-/// An issuer whose tokens count as those of Microsoft accounts. Its keys are set by vote, so the node does not fetch
-/// them.
+/// An issuer whose tokens the service treats as Microsoft account tokens. Its keys are set by vote, so the node never
+/// fetches them.
 const ISSUER: &str = "https://login.microsoftonline.com/common/v2.0";
 const KID: &str = "k1";
 const TENANT: &str = "t1";
-/// The id of the user who signs in with a token.
+/// ID of the user who authenticates with a token.
 const USER: &str = "u1";
 
-/// An open service with
+/// An open service that contains:
 ///
-/// - the contracts `c`, whose policy the container of [`CleanRoom::genuine`] and tokens of the user meet, and `d`,
-///   whose policy cannot be met;
-/// - keys that were voted for but not generated yet: for tokens, for signatures, and for certificates of `c`;
-/// - the accepted documents `md` (of members) and `ud` (of users, accepted by the first member);
-/// - the open user proposals `p-withdrawn` and `p-decided`, created by the first member, who is also the approver;
-/// - the invitations `i`, for tokens whose subject is `invitee`, and `i-other`.
+/// - the contract `c`, whose policy accepts [`CleanRoom::genuine`] and the user's tokens, and the contract `d`, whose
+///   policy cannot be satisfied;
+/// - approved but not yet generated keys for tokens, signatures and the CA of `c`;
+/// - the accepted member document `md`, and the user document `ud`, which the first member accepted;
+/// - the open user proposals `p-withdrawn` and `p-decided`, whose proposer and approver is the first member;
+/// - the invitation `i`, for tokens whose subject is `invitee`, and the invitation `i-other`.
 pub struct World {
-    /// The node.
     pub node: Node,
-    /// The voting members. All are Active.
+    /// The voting members, all of which are Active.
     pub consortium: Consortium,
-    /// An Accepted member.
+    /// An invited member, whose status is still Accepted.
     pub invited: Member,
-    /// A removed member.
+    /// A member that has been removed from the consortium.
     pub removed: Member,
-    /// A user with a certificate.
+    /// A user who authenticates with a certificate.
     pub user: Member,
-    /// An identity that the service does not know.
+    /// An identity that is not registered with the service.
     pub stranger: Member,
-    /// The clean room of `c`.
+    /// The clean room that the policy of contract `c` accepts.
     pub room: CleanRoom,
     tokens: TokenKey,
 }
 
 impl World {
-    /// Starts a node in `target/suites/NAME` and prepares its data.
+    /// Starts a node in `target/suites/NAME` and populates the service.
     ///
     /// # Errors
     /// If the service rejects a request.
@@ -51,7 +50,7 @@ impl World {
         Self::of(node, &keys).await
     }
 
-    /// Prepares the data on a new node.
+    /// Opens and populates the service on a newly started node.
     ///
     /// # Errors
     /// If the service rejects a request.
@@ -81,10 +80,10 @@ impl World {
         Ok(world)
     }
 
-    /// Creates a token of the trusted issuer, with the user's claims except for these.
+    /// Creates a token from the trusted issuer with the user's claims. Entries in `claims` override the defaults.
     ///
     /// # Errors
-    /// For errors of signing.
+    /// If signing fails.
     pub fn token(&self, claims: &Value) -> Result<String> {
         let mut all = json!({"oid": USER, "tid": TENANT, "sub": "s1"});
         for (name, value) in claims.as_object().into_iter().flatten() {
@@ -93,37 +92,37 @@ impl World {
         self.tokens.token(KID, ISSUER, &all)
     }
 
-    /// Returns the id of the user who signs in with a token.
+    /// Returns the ID of the user who authenticates with a token.
     #[must_use]
     pub fn user_id(&self) -> &'static str {
         USER
     }
 
-    /// Creates a client of the first member.
+    /// Creates an HTTP client that authenticates as the first member.
     ///
     /// # Errors
-    /// As [`Node::api`].
+    /// See [`Node::api`].
     pub fn member(&self) -> Result<Api> {
         self.node.api(Some(self.consortium.first()))
     }
 
-    /// Proposes these actions and votes until they are accepted.
+    /// Submits a proposal with these actions, and votes until it is accepted.
     ///
     /// # Errors
-    /// As [`Consortium::pass`].
+    /// See [`Consortium::pass`].
     pub async fn pass(&self, actions: &[Value]) -> Result<String> {
         self.consortium.pass(&self.node.api(None)?, actions).await
     }
 
-    /// Adds claims to the policy of `c`.
+    /// Adds claims to the attestation policy of contract `c`.
     ///
     /// # Errors
-    /// As [`Self::pass`].
+    /// See [`Self::pass`].
     pub async fn allow(&self, kind: &str, claims: &Value) -> Result<String> {
         self.pass(&[policy("c", kind, claims)]).await
     }
 
-    /// Generates the keys that were voted for.
+    /// Generates the token, signing and CA keys that the members approved.
     ///
     /// # Errors
     /// If the service rejects a request.

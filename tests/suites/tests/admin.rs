@@ -1,4 +1,4 @@
-//! The operator's view of a node, and governance actions on its certificates.
+//! Tests for the node's operator interface, and for the governance actions that renew its certificates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -34,7 +34,7 @@ async fn start(name: &str) -> Result<(Node, Consortium, String)> {
     Ok((node, consortium, admin))
 }
 
-/// A page in the Prometheus text format (version 0.0.4), parsed strictly.
+/// A strictly parsed metrics page in the Prometheus text format (version 0.0.4).
 struct Page {
     series: BTreeMap<String, f64>,
 }
@@ -136,7 +136,8 @@ fn check_name(series: &str, (family, kind): &(String, String)) {
     }
 }
 
-/// Waits for the first snapshot after opening, since its evidence is a transaction, too, and returns the metrics.
+/// Waits for the first snapshot after the service opens, then returns the metrics. The snapshot's evidence is itself a
+/// transaction, so it affects the counts.
 async fn after_the_first_snapshot(admin: &str) -> Result<Page> {
     for _ in 0..1_000 {
         let page = Page::fetch(admin).await?;
@@ -198,7 +199,7 @@ async fn metrics_count_the_events_that_occurred() -> Result<()> {
     Ok(())
 }
 
-/// Returns the certificates in the governance API.
+/// Returns the service and node certificates that the governance API reports.
 async fn certificates(node: &Node) -> Result<[(&'static str, Certificate); 2]> {
     let api = node.api(None)?;
     let service = api.get(&format!("/gov/service/info?{API_VERSION}")).await?.json()?;
@@ -263,7 +264,8 @@ async fn connections_of_the_operator_are_bounded() -> Result<()> {
     Ok(())
 }
 
-/// Returns the node's certificate on a new connection, for a client that trusts only one certificate.
+/// Opens a new connection that trusts only the certificate in `trusted`, and returns the certificate that the node
+/// presents.
 async fn shown(node: &Node, trusted: &Path) -> Result<Certificate> {
     let trusted = reqwest::Certificate::from_pem(&std::fs::read(trusted)?)?;
     let client = Client::builder().tls_certs_only([trusted]).tls_info(true).build()?;
@@ -283,7 +285,7 @@ fn now() -> i64 {
 }
 
 fn actions(node_id: &str) -> [Value; 2] {
-    // A day ago, in a format of the reference, so that clock differences do not matter.
+    // Use a date in the past so that clock skew does not matter, in a format that Azure CGS accepts.
     let from = "2026-01-01 00:00:00";
     [
         action(
@@ -340,7 +342,7 @@ async fn d38_renewed_certificates_are_served_immediately_and_after_a_restart() -
     Ok(())
 }
 
-/// A load balancer can drain a node before it stops.
+/// The stop notice lets a load balancer drain a node before the node stops.
 #[tokio::test]
 async fn a_stop_can_be_announced_before_it_comes() -> Result<()> {
     let directory = scratch("notice")?;
@@ -366,7 +368,7 @@ async fn a_stop_can_be_announced_before_it_comes() -> Result<()> {
     node.stop().await
 }
 
-/// Without a node, the service could neither continue nor vote for a new node.
+/// With no nodes left, the service could neither continue nor vote to add a node.
 #[tokio::test]
 async fn the_only_node_cannot_be_removed() -> Result<()> {
     let (mut node, consortium, _) = start("removed").await?;
@@ -399,7 +401,7 @@ async fn the_only_node_cannot_be_removed() -> Result<()> {
     Ok(())
 }
 
-/// Loads the alarms for Prometheus, which then watches nodes.
+/// Runs `tests/alarms`, which loads the alert rules into Prometheus and has it monitor real nodes.
 #[test]
 #[ignore = "needs Prometheus"]
 fn each_outage_fires_its_alarm_and_no_other() -> Result<()> {

@@ -1,4 +1,4 @@
-//! The agent itself: its identity, the requests that it refuses, its services, and its watch over them.
+//! Tests for the agent server: its identity, the requests that it rejects, and how it selects and monitors services.
 
 mod watch;
 
@@ -14,11 +14,11 @@ use suites::{
     Agent, Answer, Consortium, KeyFolder, Member, Node, Result, Settings, action, cgs_binary, open_service, run,
 };
 
-/// Host data of a container policy that allows everything. Nodes need no evidence for it.
+/// Host data of the allow-all container policy. Nodes need no evidence when this value is expected.
 const ALLOW_ALL: &str = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20";
 const WATCH_LIMIT: Duration = Duration::from_secs(60);
 
-/// An open service.
+/// An open service to run agents against.
 struct Stage {
     directory: PathBuf,
     node: Node,
@@ -39,7 +39,7 @@ impl Stage {
         Agent::start(&self.directory.join("agent"), arguments, environment)
     }
 
-    /// Starts an agent with the key of the first member.
+    /// Starts an agent that is configured with the first member's key.
     fn agent_of_member(&self, arguments: &[&str]) -> Result<Agent> {
         let agent = self.agent(arguments, &[])?;
         agent.configure_member(&self.node, self.consortium.first())?;
@@ -51,7 +51,7 @@ fn text_of(answer: &Answer) -> String {
     String::from_utf8_lossy(&answer.body).into_owned()
 }
 
-/// Returns the code of a refusal.
+/// Checks the status of an error response, and returns its error code.
 fn refusal(answer: Answer, status: u16) -> Result<Value> {
     Ok(answer.expect_status(status)?.json()?["error"]["code"].clone())
 }
@@ -64,7 +64,7 @@ fn propose(agent: &Agent) -> Result<Answer> {
     )
 }
 
-/// Returns whether a file below a directory has a private key that is not encrypted.
+/// Returns whether any file under `directory` contains an unencrypted private key.
 fn has_plain_key(directory: &Path) -> Result<bool> {
     for entry in std::fs::read_dir(directory)? {
         let path = entry?.path();
@@ -74,7 +74,7 @@ fn has_plain_key(directory: &Path) -> Result<bool> {
             }
             continue;
         }
-        // The socket for `cgs ui` has no content.
+        // Skip the socket for `cgs ui`, which cannot be read like a file.
         if !path.is_file() {
             continue;
         }
@@ -145,7 +145,7 @@ async fn an_uploaded_identity_survives_a_restart_and_is_stored_encrypted() -> Re
         json!([{ "memberId": member.id, "vote": "accepted" }])
     );
 
-    // A restart of the machine clears its memory.
+    // Simulate a reboot, which clears the in-memory runtime directory.
     drop(agent);
     std::fs::remove_dir_all(&memory)?;
     std::fs::create_dir(&memory)?;
@@ -261,7 +261,7 @@ async fn a_user_has_the_tokens_of_a_local_provider() -> Result<()> {
         shown["jwtClaims"]["tid"] == "t1" && !shown.to_string().contains("nonce"),
         "{shown:#}"
     );
-    // The service does not trust the provider, and users sign no proposals.
+    // Both requests fail: the service does not trust the token provider, and users cannot sign proposals.
     agent.ask("GET", "/contracts", None)?.expect_status(401)?;
     propose(&agent)?.expect_status(500)?;
     Ok(())
@@ -284,7 +284,7 @@ async fn a_microsoft_sign_in_is_renewed_as_by_cgs_client() -> Result<()> {
         json!({"IdToken": {"i": entry(&token(1))}, "RefreshToken": {"r": entry("first")}, "Account": {"a": {}}});
     std::fs::write(&cache, content.to_string())?;
 
-    // The server of the sign-in is this one, as for national clouds.
+    // Point the sign-in authority at the mock server, using the setting intended for national clouds.
     let authority = format!("http://127.0.0.1:{}", entra.port);
     let directory = stage.directory.display().to_string();
     let environment = [
@@ -422,7 +422,7 @@ async fn headers_choose_another_service() -> Result<()> {
             std::fs::read_to_string(node.service_certificate())?
         );
     }
-    // The identity of the agent signs there too.
+    // The agent also signs with its configured identity when headers select the service.
     let proposal = json!({"actions": [action("enable_signing", &json!({"kid": "k"}))]}).to_string();
     ask(
         headers(&stage.node, &stage.node)?,

@@ -1,5 +1,5 @@
-//! A node with SEV-SNP evidence, and members who require it. The evidence is genuine and its key is published, so that
-//! the node can use it without the hardware.
+//! Tests a node that presents SEV-SNP evidence to members that require it. The evidence is real and its private key is
+//! public, so the node can use it without SEV-SNP hardware.
 
 use serde_json::{Value, json};
 use suites::{API_VERSION, Consortium, Finished, KeyFolder, Node, Result, Settings, cgs, repository, scratch};
@@ -8,7 +8,8 @@ const HOST_DATA: &str = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a611
 const NOT_VERIFIABLE: i32 = 12;
 const NOT_AS_EXPECTED: i32 = 13;
 
-/// Opens a node, with canned evidence or without any.
+/// Starts a node and opens its service. The node presents recorded evidence if `evidence` is true, and no evidence
+/// otherwise.
 async fn open(name: &str, evidence: bool) -> Result<(Node, KeyFolder)> {
     let directory = scratch(name)?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
@@ -43,7 +44,7 @@ async fn members_see_evidence_before_they_send_anything() -> Result<()> {
     let (code, assessment) = verify(&node, "promised")?;
     assert_eq!((code, &assessment["verdict"]), (0, &json!("verified")), "{assessment}");
 
-    // A second login without new expectations keeps the previous ones.
+    // Logging in again without `--expect-*` options keeps the previously expected claims.
     log_in(&node, &keys, "promised", &[])?.succeeded("cgs login")?;
     assert_eq!(verify(&node, "promised")?.0, 0);
     log_in(&node, &keys, "promised", &["--replace"])?.succeeded("cgs login")?;
@@ -55,7 +56,7 @@ async fn members_see_evidence_before_they_send_anything() -> Result<()> {
         "{refused:?}"
     );
 
-    // No policy was promised: verified evidence alone is not sufficient.
+    // Without an expected container policy, valid evidence alone is not enough to verify the service.
     log_in(&node, &keys, "unknown", &[])?.succeeded("cgs login")?;
     let (code, assessment) = verify(&node, "unknown")?;
     assert_eq!(code, NOT_VERIFIABLE, "{assessment}");
@@ -79,7 +80,7 @@ async fn a_node_without_required_evidence_receives_no_request() -> Result<()> {
     Ok(())
 }
 
-/// The node's evidence is in the ledger; and the node does not restart (D31).
+/// A TEE node records its evidence in the ledger, and refuses to restart from its disk (D31).
 #[tokio::test]
 async fn d31_a_protected_node_is_recorded_and_refuses_to_resume() -> Result<()> {
     let (mut node, _keys) = open("attested-resume", true).await?;

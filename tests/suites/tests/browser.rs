@@ -1,10 +1,11 @@
-//! The web page in a real browser: the scripts of `tests/browser`.
+//! Tests the web UI in a real browser by running the scripts in `tests/browser`.
 
 use std::process::Command;
 
 use suites::{Result, python, repository, run};
 
-/// Runs all scripts in one process: they share the browser and a finished demonstration, which take longer to start than most of them.
+/// Runs all browser scripts in one process, so that they can share the browser and a completed demo. Setting those up
+/// takes longer than most scripts do.
 #[test]
 #[ignore = "needs Chromium, oidc-provider"]
 fn members_work_on_their_pages() -> Result<()> {
@@ -18,7 +19,7 @@ fn members_work_on_their_pages() -> Result<()> {
         "no:cacheprovider",
         "--durations=5",
     ]);
-    // Plugins of other packages would only cost time.
+    // Do not load other packages' pytest plugins, which would only slow the run down.
     command
         .env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
         .env("PYTHONDONTWRITEBYTECODE", "1");

@@ -1,4 +1,4 @@
-//! The command line.
+//! End-to-end tests of the `cgs` command line.
 
 mod small_binaries;
 
@@ -12,7 +12,7 @@ fn cgs(arguments: &[&str]) -> Result<Finished> {
     run(Command::new(cgs_binary()).args(arguments))
 }
 
-/// Runs the first command of the README, and verifies the resulting files with external programs.
+/// Runs `cgs demo`, the first command in the README, and verifies the resulting files with external tools.
 #[test]
 fn the_demo_runs_to_its_end() -> Result<()> {
     let directory = scratch("demo")?;

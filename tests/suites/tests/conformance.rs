@@ -1,4 +1,4 @@
-//! The conformance kit on a new node: every exchange must match the recorded response of the reference.
+//! Runs the conformance kit against a new node. Every response must match the recorded response from Azure CGS.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -7,10 +7,10 @@ use std::process::Command;
 use serde_json::json;
 use suites::{KeyFolder, Node, Result, Settings, evidence, python, repository, run, scratch};
 
-/// Number of areas with expectations in the scenario.
+/// Number of areas in the conformance scenario that have expected responses.
 const AREAS: usize = 25;
 
-/// Matched and total exchanges of one area.
+/// The number of matching exchanges, and the total, for one conformance area.
 #[derive(Clone, Copy)]
 struct Score {
     matched: u64,
@@ -57,7 +57,7 @@ fn play(kit: &Path, target: &Path, out: &Path) -> Result<()> {
         .arg("--target")
         .arg(target);
     let finished = run(command.arg("--out").arg(out))?;
-    // Status 2 means that the scenario stopped early; the comparison then lists the missing exchanges.
+    // Exit code 2 means that the scenario stopped early. The comparison then lists the missing exchanges.
     if finished.code != 0 && finished.code != 2 {
         finished.succeeded("run.py")?;
     }
@@ -83,7 +83,7 @@ fn compare(kit: &Path, exchanges: &Path) -> Result<String> {
     }
 }
 
-/// Parses the lines `area: matched/total` of a report.
+/// Parses the `area: matched/total` lines of a conformance report.
 fn scores(report: &str) -> Result<BTreeMap<String, Score>> {
     let mut scores = BTreeMap::new();
     for line in report.lines().filter(|line| !line.starts_with(' ')) {

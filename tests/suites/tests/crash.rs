@@ -1,5 +1,5 @@
-//! A node that is killed with SIGKILL at random moments: acknowledged writes persist under their transaction ids, and
-//! other writes persist completely or not at all.
+//! Kills a node with SIGKILL at random moments. Acknowledged writes must persist under their transaction IDs, and other
+//! writes must persist completely or not at all.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
@@ -13,21 +13,23 @@ use tokio::task::JoinSet;
 
 const WRITERS: usize = 64;
 const KILLS: u64 = 16;
-/// Small enough that a chunk is completed every few batches, so that many kills coincide with it.
+/// A chunk size small enough to complete a chunk every few batches, so that many kills happen while a chunk is being
+/// closed.
 const TINY_CHUNK: &str = "24KB";
-/// Rounds between verifications of the complete ledger. A damage would stay until the next one.
+/// Number of rounds between verifications of the whole ledger. Any corruption persists, so the next verification still
+/// detects it.
 const ROUNDS_PER_VERIFICATION: u64 = 8;
-/// Concurrent readers of contracts after a restart.
+/// Number of concurrent readers that check the contracts after a restart.
 const READERS: usize = 8;
 /// Maximum number of writes per round, in case the kill is delayed on a slow machine.
 const WRITES_PER_ROUND: u64 = 100;
 
-/// Expected state of a contract.
+/// The state that a contract should have after a restart.
 #[derive(Default, Clone)]
 struct Known {
-    /// Acknowledged version and data.
+    /// The version and data of the last acknowledged write.
     answered: Option<(String, Value)>,
-    /// Data that was sent afterwards, without a response.
+    /// The data of a later write that received no response.
     open: Option<Value>,
 }
 
@@ -87,7 +89,8 @@ async fn d40_every_answered_write_survives_sigkill() -> Result<()> {
     Ok(())
 }
 
-/// Members act in sequence; the node is killed after each acknowledged request, and sometimes during one.
+/// The members send their requests one at a time. The node is killed after each acknowledged request, and sometimes
+/// during a request.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_kill_before_opening_loses_no_acknowledged_request() -> Result<()> {
     let mut dice = Dice::roll()?;
@@ -156,13 +159,14 @@ async fn kill_during_resume(node: &mut Node, dice: &mut Dice) -> Result<u64> {
     Ok(times)
 }
 
-/// Waits until the number of complete chunks changes, at most a second.
+/// Waits up to one second for the number of complete ledger chunks to change.
 async fn wait_for_chunk_close(node: &Node) -> Result<()> {
     let complete = || -> Result<usize> { Ok(std::fs::read_dir(node.ledger())?.count()) };
     let before = complete()?;
     let started = Instant::now();
     while complete()? == before && started.elapsed() < Duration::from_secs(1) {
-        // Tokio would sleep for a millisecond. The writers have threads of their own.
+        // Use a blocking sleep, because Tokio's timer has millisecond resolution. The writers run on other threads, so
+        // they are not blocked.
         std::thread::sleep(Duration::from_micros(100));
     }
     Ok(())
@@ -181,8 +185,8 @@ fn start_writers(node: &Node, consortium: &Consortium, book: &Book, round: u64) 
     Ok(writing)
 }
 
-/// Writes on one connection until a response is missing: every third write updates the previous contract, the others
-/// create a new one.
+/// Writes contracts on one connection until a request gets no response. Every third write updates the previous
+/// contract, and the other writes create new contracts.
 async fn write(api: Api, own: String, last: Option<(String, Known)>, round: u64) -> Result<Book> {
     let mut book = Book::from_iter(last.clone());
     let mut last = last.and_then(|(id, known)| Some((id, known.answered?.0)));
@@ -216,7 +220,7 @@ async fn write(api: Api, own: String, last: Option<(String, Known)>, round: u64)
     Ok(book)
 }
 
-/// After a restart, checks all contracts of this round, and determines the result of unacknowledged writes.
+/// After a restart, checks every contract written in this round, and determines which unacknowledged writes persisted.
 async fn settle(node: &Node, consortium: &Consortium, book: &mut Book, round: u64) -> Result<()> {
     let api = node.api(Some(consortium.first()))?;
     let this_round = format!("-{round:04}-");
@@ -245,7 +249,7 @@ async fn list(api: &Api) -> Result<BTreeSet<String>> {
         .collect())
 }
 
-/// Checks that a contract has its acknowledged data, or that of an unacknowledged write.
+/// Checks that a contract contains the data from its last acknowledged write or from a later unacknowledged write.
 async fn check_contract(api: &Api, id: &str, known: &mut Known) -> Result<()> {
     let answer = api.post(&format!("/app/contracts/{id}")).await?;
     let open = known.open.take();
@@ -277,7 +281,8 @@ async fn check_contract(api: &Api, id: &str, known: &mut Known) -> Result<()> {
     Ok(())
 }
 
-/// Checks contracts on several connections, and returns them with the determined results.
+/// Checks the contracts over several connections, and returns them with the outcome of each unacknowledged write
+/// resolved.
 async fn check(node: &Node, consortium: &Consortium, contracts: Book) -> Result<Book> {
     let mut readers = JoinSet::new();
     let mut checked = Book::new();

@@ -1,5 +1,5 @@
-//! Compatibility decisions (docs/internals/decisions.md) that are only visible from outside; their numbers are in the test
-//! names.
+//! Tests for the compatibility decisions (docs/internals/decisions.md) that can only be observed from outside the node.
+//! Each test name starts with the decision number.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -17,7 +17,7 @@ async fn start(name: &str) -> Result<(Node, Consortium)> {
     Ok((node, consortium))
 }
 
-/// An invited member can read before it accepts the invitation, but writes only afterwards.
+/// An invited member can read before it accepts the invitation, but can only write afterwards.
 #[tokio::test]
 async fn d17_an_accepted_member_reads_and_does_not_write() -> Result<()> {
     let (node, consortium) = start("d17").await?;
@@ -43,7 +43,7 @@ async fn d17_an_accepted_member_reads_and_does_not_write() -> Result<()> {
     Ok(())
 }
 
-/// Committed data is immediately readable.
+/// Committed historical data is returned on the first request, without a retry.
 #[tokio::test]
 async fn d22_history_needs_no_second_request() -> Result<()> {
     let (node, consortium) = start("d22").await?;
@@ -63,7 +63,8 @@ async fn d22_history_needs_no_second_request() -> Result<()> {
     Ok(())
 }
 
-/// Older sidecars set the policy of a secret at a path that the reference has removed, and clients still read it there.
+/// Older sidecars set a secret's policy through a route that Azure CGS has since removed, and clients still read the
+/// policy through that route.
 #[tokio::test]
 async fn d29_clients_read_policies_set_by_older_sidecars() -> Result<()> {
     let world = World::start("d29").await?;
@@ -107,8 +108,8 @@ async fn d29_clients_read_policies_set_by_older_sidecars() -> Result<()> {
     Ok(())
 }
 
-/// Files that CCF does not have are beside the ledger, readable by the owner only; the ledger directory contains no
-/// others.
+/// Files that are not part of CCF's format are stored in a separate state directory that only its owner can read. The
+/// ledger directory contains only ledger chunks.
 #[tokio::test]
 async fn d35_the_state_directory_is_for_its_owner_only() -> Result<()> {
     let (node, consortium) = start("d35").await?;
@@ -125,7 +126,7 @@ async fn d35_the_state_directory_is_for_its_owner_only() -> Result<()> {
     Ok(())
 }
 
-/// Checks the file modes below a directory, and returns the number of files.
+/// Asserts that only the owner can access `directory` and everything in it. Returns the number of files.
 fn for_the_owner_only(directory: &Path) -> Result<usize> {
     let mode = |path: &Path| -> Result<u32> { Ok(std::fs::metadata(path)?.permissions().mode() & 0o777) };
     assert_eq!(mode(directory)?, 0o700, "{}", directory.display());

@@ -1,4 +1,4 @@
-//! A desk with a real service: two lawyers and an engineer of one company, by HTTPS.
+//! Tests the team portal against a real service over HTTPS, with two lawyers and an engineer from one company.
 
 #[path = "../../../apps/web-desk/src/tests/company.rs"]
 #[expect(dead_code, reason = "the unit tests of the desk use all of it")]
@@ -19,7 +19,7 @@ use crate::sidecar::near::Near;
 
 const START_LIMIT: Duration = Duration::from_secs(60);
 
-/// A running desk. Dropping it ends the process.
+/// A running team portal. Dropping this value kills the process.
 struct Desk {
     directory: PathBuf,
     origin: String,
@@ -27,7 +27,7 @@ struct Desk {
 }
 
 impl Desk {
-    /// Starts a desk that tells people by the webhook `hook` what awaits them.
+    /// Starts a team portal that sends notifications about pending items to the webhook `hook`.
     fn start(directory: &Path, origin: &str, hook: &Near) -> Result<Self> {
         let log = File::create(directory.join("desk.log"))?;
         let process = Command::new(cgs_binary())
@@ -61,7 +61,7 @@ impl Desk {
         Ok(desk)
     }
 
-    /// Returns the browser of a person, whose cookies are in a file.
+    /// Returns a simulated browser for a user, with its own cookie file.
     fn browser(&self, person: &str) -> Browser {
         Browser {
             origin: self.origin.clone(),
@@ -91,7 +91,7 @@ struct Page {
 }
 
 impl Page {
-    /// Returns the value of a hidden field.
+    /// Returns the value of a hidden form field.
     fn field(&self, name: &str) -> Result<String> {
         let rest = self.text.split_once(&format!(r#"name="{name}" value=""#));
         let value = rest.and_then(|(_, rest)| rest.split('"').next());
@@ -148,7 +148,7 @@ impl Browser {
     }
 }
 
-/// Writes the configuration and its certificate. Returns the origin of the desk.
+/// Writes the portal's configuration and TLS certificate, and returns the portal's origin.
 fn configure(directory: &Path, company: &Company) -> Result<String> {
     let key = crypto::SigningKey::generate(crypto::Curve::P256)?;
     let now = i64::try_from(
@@ -181,7 +181,7 @@ fn configure(directory: &Path, company: &Company) -> Result<String> {
     Ok(format!("https://localhost:{port}"))
 }
 
-/// Returns the number of votes for a proposal.
+/// Returns the number of votes cast on a proposal.
 fn votes(profiles: &Path, proposal: &str) -> Result<u64> {
     let shown = cgs(profiles, &["--output", "json", "proposal", "show", proposal])?.succeeded("cgs proposal show")?;
     let shown: Value = serde_json::from_str(&shown)?;
@@ -190,7 +190,7 @@ fn votes(profiles: &Path, proposal: &str) -> Result<u64> {
         .ok_or_else(|| format!("no votes in {shown}"))?)
 }
 
-/// Creates the profile of a member, named `ada`.
+/// Logs in as the member `me`, creating a profile called `ada`.
 fn log_in(profiles: &Path, node: &Node, me: &Member) -> Result<()> {
     let [certificate, key] = [&me.certificate_file, &me.key_file].map(|file| file.display().to_string());
     let service = node.service_certificate().display().to_string();
@@ -208,7 +208,7 @@ fn log_in(profiles: &Path, node: &Node, me: &Member) -> Result<()> {
     Ok(())
 }
 
-/// Waits until people are told of a signature that waits for a second one. Returns the item.
+/// Waits for the webhook notification about a pending dual approval, and returns the notification item.
 fn second_signature(hook: &Near) -> Result<Value> {
     let started = Instant::now();
     while started.elapsed() < START_LIMIT {
@@ -237,7 +237,7 @@ async fn two_people_sign_for_their_company() -> Result<()> {
     let config = directory.join("desk.json").display().to_string();
     cgs(&profiles, &["agent", "check", &config])?.succeeded("cgs agent check")?;
 
-    // An engineer writes, and another member proposes what the lawyers vote on.
+    // The engineer writes a draft, and another member submits the proposal that the lawyers will vote on.
     let desk = Desk::start(&directory, &origin, &hook)?;
     let eve = desk.sign_in(&company, "eve")?;
     let token = eve.get("/ui/drafts/new")?.field("form_token")?;
@@ -259,7 +259,7 @@ async fn two_people_sign_for_their_company() -> Result<()> {
     let made = consortium.propose(&node.api(None)?, 1, &actions).await?.json()?;
     let proposal = made["proposalId"].as_str().ok_or("no proposal")?.to_owned();
 
-    // The first lawyer asks, and nothing is signed yet.
+    // The first lawyer requests approval. Nothing is signed yet.
     let lea = desk.sign_in(&company, "lea")?;
     let address = format!("/ui/proposals/{proposal}");
     for reader in [&eve, &lea] {
@@ -294,7 +294,7 @@ async fn two_people_sign_for_their_company() -> Result<()> {
     assert_eq!(told["byName"], "lea of ada", "{told:#}");
     drop(desk);
 
-    // The second one confirms it after a restart.
+    // The second lawyer confirms the pending approval after the portal restarts.
     let desk = Desk::start(&directory, &origin, &hook)?;
     let lou = desk.sign_in(&company, "lou")?;
     let request = lou.get(&asked.location)?;
@@ -326,7 +326,8 @@ async fn two_people_sign_for_their_company() -> Result<()> {
     is_out_with_the_next_step(&lou)
 }
 
-/// The desk requires two people for confirmations, but not for consent.
+/// Checks that confirming a rollback needs dual approval. The portal requires dual approval for confirmations, but not
+/// for consent.
 async fn two_people_confirm_a_rollback(node: &Node, me: &Member, first: &Browser, second: &Browser) -> Result<()> {
     let api = node.api(Some(me))?;
     let path = |verb: &str| format!("/gov/members/state-digests/{}:{verb}?{API_VERSION}", me.id);
@@ -349,8 +350,8 @@ async fn two_people_confirm_a_rollback(node: &Node, me: &Member, first: &Browser
     Ok(())
 }
 
-/// Checks that pages have no form that the desk refuses to take from their reader. It looks at that before the fields, which are
-/// missing here, so nothing changes.
+/// Checks that pages only show forms that the user has permission to submit. The portal checks permissions before it
+/// checks the fields, so submitting each form without its fields changes nothing.
 fn may_send_its_forms(reader: &Browser, proposal: &str) -> Result<()> {
     for path in [
         "/ui",
@@ -386,7 +387,7 @@ fn may_send_its_forms(reader: &Browser, proposal: &str) -> Result<()> {
     Ok(())
 }
 
-/// Has a removed colleague sign something, and then read a page.
+/// Checks that a removed user's attempt to sign is rejected, and that the user can no longer view pages afterwards.
 fn is_out_with_the_next_step(removed: &Browser) -> Result<()> {
     let service = removed.get("/ui/service")?;
     let [token, seen] = ["form_token", "seen"].map(|name| service.field(name));

@@ -1,4 +1,4 @@
-//! Attacks of a host with a copy of the disk, and their detection.
+//! Tests that forks and rollbacks are detected when the host has a copy of the node's disk.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,11 +12,11 @@ use suites::{Consortium, KeyFolder, Node, Result, Settings, cgs, chunks, copy_di
 mod witnessed;
 
 const WRITES: usize = 40;
-/// Exit code for a service that does not continue its previously observed state.
+/// Exit code when the service's history does not extend the state that the client previously saw.
 const ROLLED_BACK: i32 = 11;
 
-/// Both copies use the same IVs (same view, same sequence numbers), so their secrets must differ. The test recovers
-/// them from the recovery shares in each ledger, and proves them by decrypting every entry.
+/// Two copies of a node use the same IVs (same view and sequence numbers), so their ledger secrets must differ. The
+/// test recovers the secrets from the recovery shares in each ledger, and confirms them by decrypting every entry.
 #[tokio::test]
 async fn two_copies_never_encrypt_two_entries_alike() -> Result<()> {
     let directory = scratch("fork")?;
@@ -82,7 +82,8 @@ async fn two_copies_never_encrypt_two_entries_alike() -> Result<()> {
     Ok(())
 }
 
-/// Starts a service, copies its disk to `yesterday`, and goes on. A member has logged in since.
+/// Starts a service and copies its disk to `yesterday`. The service then continues: a member logs in and writes more
+/// data.
 async fn copied(name: &str) -> Result<(PathBuf, Node, Consortium)> {
     let (directory, mut today, consortium) = open_service(name).await?;
     today.kill()?;
@@ -95,21 +96,21 @@ async fn copied(name: &str) -> Result<(PathBuf, Node, Consortium)> {
     Ok((directory, today, consortium))
 }
 
-/// Returns the node of the copy, at the same address.
+/// Prepares a node that runs from the stale disk copy, at the same address as `today`.
 fn earlier(directory: &Path, today: &Node) -> Result<Node> {
     let place = directory.join("yesterday");
     Node::prepare(&place, &directory.join("keys"), today.settings().clone())
 }
 
-/// The copy is older but has continued: it has transactions with the same ids that the member saw, the same address and
-/// the same certificate. Only the receipt in the member's profile distinguishes it.
+/// The stale copy has run long enough to reach the transaction IDs that the member saw, and it has the same address and
+/// certificate. Only the pinned receipt in the member's profile distinguishes it from the real service.
 #[tokio::test]
 async fn d31_the_command_line_refuses_a_rewound_service() -> Result<()> {
     let (directory, mut today, consortium) = copied("rewind").await?;
     let profiles = directory.join("profiles");
     let seen = cgs(&profiles, &["contract", "list", "--output", "json"])?.succeeded("cgs contract list")?;
     assert!(seen.contains("today-0"), "{seen}");
-    // The pin remains valid as long as the service continues, including restarts.
+    // The pinned receipt remains valid while the real service continues, even across restarts.
     today.kill()?;
     today.start().await?;
     let seen = cgs(&profiles, &["contract", "show", "today-0"])?.succeeded("cgs contract show")?;
@@ -117,7 +118,7 @@ async fn d31_the_command_line_refuses_a_rewound_service() -> Result<()> {
     today.kill()?;
 
     let mut yesterday = earlier(&directory, &today)?;
-    // The same number of starts, so that both copies are in the same view.
+    // Start the copy as many times as the original, so that both are in the same view.
     yesterday.start().await?;
     yesterday.kill()?;
     yesterday.start().await?;
@@ -142,7 +143,7 @@ async fn d31_the_command_line_refuses_a_rewound_service() -> Result<()> {
     Ok(())
 }
 
-/// As above, but the copy ends before the state that the member saw.
+/// The stale copy's ledger ends before the last transaction that the member saw.
 #[tokio::test]
 async fn d31_a_truncated_copy_is_rejected() -> Result<()> {
     let (directory, mut today, _) = copied("behind").await?;
@@ -156,7 +157,7 @@ async fn d31_a_truncated_copy_is_rejected() -> Result<()> {
     Ok(())
 }
 
-/// Two processes in one directory would fork the service.
+/// Two node processes sharing one directory would fork the service.
 #[tokio::test]
 async fn a_directory_has_one_process() -> Result<()> {
     let directory = scratch("locked")?;
@@ -175,7 +176,8 @@ async fn a_directory_has_one_process() -> Result<()> {
     Ok(())
 }
 
-/// A ledger without its keys is never overwritten: a new service in its place would look like the old one without data.
+/// A ledger whose keys are missing must never be overwritten. A new service in its place would look like the old
+/// service with its data gone.
 #[tokio::test]
 async fn d35_a_ledger_without_its_state_is_refused() -> Result<()> {
     let directory = scratch("without-state")?;
@@ -195,8 +197,8 @@ async fn d35_a_ledger_without_its_state_is_refused() -> Result<()> {
     Ok(())
 }
 
-/// The files of a node, including its log, contain no ledger secret in any common encoding. (On the `virtual` platform,
-/// the sealing key is stored beside them, as documented.)
+/// No file of a node, including its log, contains a ledger secret in any common encoding. (On the `virtual` platform,
+/// the sealing key is stored alongside these files, as documented.)
 #[tokio::test]
 async fn no_ledger_secret_lies_in_the_clear() -> Result<()> {
     let directory = scratch("secrets")?;

@@ -1,4 +1,4 @@
-//! Interoperability with external tools: the Python package of CCF, curl, openssl.
+//! Interoperability tests with external tools: CCF's Python package, curl and openssl.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,7 +9,7 @@ use suites::{
     read_ledger_with_ccf, repository, run, run_with_ccf, scratch,
 };
 
-/// Starts a new node, not open yet, with its members.
+/// Starts a node for a new service that is not yet open, and returns it with the members' keys.
 async fn fresh(name: &str) -> Result<(Node, KeyFolder)> {
     let directory = scratch(name)?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
@@ -22,7 +22,7 @@ fn script(name: &str) -> PathBuf {
     repository().join("tests/interop").join(name)
 }
 
-/// Runs a script with each package of CCF, which must succeed, and returns what it has printed.
+/// Runs a script with each version of CCF's Python package, and returns the output of each run. Every run must succeed.
 fn with_each_ccf(name: &str, arguments: &[&Path]) -> Result<Vec<String>> {
     run_with_ccf(name, arguments)?
         .into_iter()
@@ -50,7 +50,7 @@ async fn ccf_cose_sign1_and_curl_open_the_service() -> Result<()> {
     Ok(())
 }
 
-/// Verifies the ledger after a rekey, a kill and a clean stop, and receipts of every kind of transaction.
+/// Verifies the ledger after a rekey, a kill and a clean stop, and verifies receipts for every kind of transaction.
 #[tokio::test]
 async fn ccf_verifies_ledger_and_receipts() -> Result<()> {
     let (mut node, keys) = fresh("interop-ledger").await?;
@@ -78,7 +78,7 @@ async fn ccf_verifies_ledger_and_receipts() -> Result<()> {
     read_ledger_with_ccf(&node.ledger())
 }
 
-/// COSE receipts as returned by the service, and with the attachments of `cgs`.
+/// Covers COSE receipts both as the service returns them and with the attachments that `cgs` adds.
 #[tokio::test]
 async fn cose_receipts_verify_with_other_tools() -> Result<()> {
     let (node, keys) = fresh("interop-cose").await?;
@@ -179,7 +179,7 @@ fn check_ledger(node: &Node, receipts: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Returns the last transaction and the number of signatures according to `cgs ledger verify`.
+/// Returns the last sequence number and the number of signatures that `cgs ledger verify` reports.
 fn judged(ledger: &Path) -> Result<(String, u64)> {
     let command = ["ledger", "verify", "--output", "json", "--strict"];
     let report: Value =
@@ -195,7 +195,8 @@ fn judged(ledger: &Path) -> Result<(String, u64)> {
     ))
 }
 
-/// Ledgers of real services; one was recovered, has expired and contains entries of old types.
+/// Uses ledgers from real CCF services. One of the services was recovered, has expired, and has entries of deprecated
+/// types.
 #[test]
 fn python_and_cgs_agree_on_ledgers_of_ccf() -> Result<()> {
     let ledgers = repository().join("tests/data/ccf-ledgers");
@@ -214,7 +215,7 @@ fn python_and_cgs_agree_on_ledgers_of_ccf() -> Result<()> {
     Ok(())
 }
 
-/// Both tools reject a ledger with one modified byte in a transaction.
+/// CCF's Python package and cgs both reject a ledger in which one byte of a transaction was modified.
 #[test]
 fn python_and_cgs_refuse_a_changed_ledger_of_ccf() -> Result<()> {
     let directory = scratch("interop-changed")?;

@@ -1,4 +1,4 @@
-//! A node under load, and with scripts that try to block it.
+//! Tests a node under load, and with governance scripts that try to block it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -10,14 +10,15 @@ use tokio::task::JoinSet;
 
 const CONNECTIONS: usize = 64;
 const PROPOSALS: usize = 8;
-/// More than the node evaluates concurrently, all from one member.
+/// More ballots than the node evaluates concurrently, all from one member.
 const HOSTILE_BALLOTS: usize = 66;
-/// Time limit for a proposal under load. A binary without optimisation, as in the test command, takes up to twice as long.
+/// Time limit for creating a proposal under load. An unoptimised build, which the test command uses, takes up to twice
+/// as long.
 const PROPOSAL_LIMIT: Duration = Duration::from_secs(if cfg!(debug_assertions) { 3 } else { 1 });
-/// Time limit for a vote or a read during hostile scripts.
+/// Time limit for a vote or a read while hostile scripts are running.
 const VOTE_LIMIT: Duration = Duration::from_secs(2);
 
-/// Hostile ballots, none of which an interpreter can interrupt.
+/// Hostile ballot scripts, none of which the interpreter can interrupt.
 const HOSTILE: [(&str, &str); 5] = [
     ("an endless loop", "while (true) {}"),
     (
@@ -41,7 +42,8 @@ fn contract_proposal(id: &str) -> Value {
     action("set_contract", &json!({"contractId": id, "contract": {"data": "x"}}))
 }
 
-/// A proposal id includes the previous Merkle root, so every concurrent write is a conflict.
+/// A proposal ID is derived from the previous Merkle root, so every concurrent write conflicts with creating a
+/// proposal.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_proposal_is_created_in_time_under_load() -> Result<()> {
     let (node, consortium) = open("load").await?;
@@ -101,7 +103,7 @@ async fn read_until(api: Api, stop: Arc<AtomicBool>, done: Arc<AtomicU64>) -> Re
     Ok(())
 }
 
-/// One member sends many hostile ballots at once; votes of others and reads continue.
+/// One member sends many hostile ballots concurrently. Reads and other members' votes must not be blocked.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hostile_ballots_do_not_hold_up_anybody_else() -> Result<()> {
     let (node, consortium) = open("hostile-ballots").await?;
@@ -143,7 +145,7 @@ async fn hostile_ballots_do_not_hold_up_anybody_else() -> Result<()> {
     Ok(())
 }
 
-/// Each kind of hostile ballot is stored and counts as failed, which the resolved proposal reports (D41).
+/// Each kind of hostile ballot is stored and counted as failed, and the resolved proposal reports the failure (D41).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn d41_a_ballot_that_hits_a_limit_counts_as_failed() -> Result<()> {
     let (node, consortium) = open("limits").await?;

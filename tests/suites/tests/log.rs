@@ -1,4 +1,4 @@
-//! Dates and authors of records, the log, and votes with a reason.
+//! Tests for record timestamps and authors, the change log, and votes that include a reason.
 
 use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -6,7 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde_json::{Value, json};
 use suites::{Consortium, Finished, Node, Result, World, action, audit_report, cgs, open_service};
 
-/// Profiles of the members, in their order.
+/// Profile names, in the same order as the consortium's members.
 const PROFILES: [&str; 3] = ["ada", "birch", "cedar"];
 const REASON: &str = "both sites have agreed";
 
@@ -18,7 +18,8 @@ fn list(answer: &Value) -> Result<Vec<Value>> {
     Ok(answer["value"].as_array().ok_or("no list")?.clone())
 }
 
-/// The node's seconds end up in the list of each kind, also after a restart, when the index comes from the ledger files.
+/// The change list for each kind of record includes the node's timestamps. This also holds after a restart, when the
+/// index is rebuilt from the ledger files.
 #[tokio::test]
 async fn records_of_every_kind_have_dates_and_authors() -> Result<()> {
     let began = now()?;
@@ -72,7 +73,7 @@ async fn records_of_every_kind_have_dates_and_authors() -> Result<()> {
     Ok(())
 }
 
-/// A service with three members who have profiles.
+/// A three-member service in which each member has a CLI profile.
 struct Stage {
     directory: PathBuf,
     node: Node,
@@ -223,7 +224,7 @@ async fn a_proposal_is_found_without_its_id() -> Result<()> {
         offered.len() == 2 && several.stderr.contains("set_contract one"),
         "{several:?}"
     );
-    // The offered command works as it is printed.
+    // The suggested command works exactly as printed.
     let words: Vec<&str> = offered[0].split_whitespace().skip(1).collect();
     cgs(&stage.directory.join("profiles"), &words[2..])?.succeeded("the offered command")?;
     stage.run("birch", &["proposal", "vote", "--accept"])?;

@@ -1,5 +1,5 @@
-//! What a machine does to its services: readers of logs go or stand still, disks are full, log rotation sends signals, and
-//! addresses come late.
+//! Tests resilience to host conditions: log readers that exit or stall, full disks, signals from log rotation, and
+//! addresses that are not reachable yet.
 
 use std::fs::OpenOptions;
 use std::io::Read;
@@ -15,11 +15,11 @@ use suites::{Consortium, Group, KeyFolder, Node, Result, Running, Settings, cgs,
 
 const SOON: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(20);
-/// What a pipe holds, in bytes, and requests whose log lines are longer.
+/// Capacity of a pipe in bytes. `REQUESTS` requests produce more log output than this.
 const PIPE: usize = 64 << 10;
 const REQUESTS: usize = 2000;
 
-/// A prepared service of one node.
+/// A single-node service that is configured but not started.
 struct World {
     directory: PathBuf,
     keys: KeyFolder,
@@ -41,7 +41,7 @@ async fn a_node_serves_on_after_the_reader_of_its_log_has_gone() -> Result<()> {
     node.spawn_with(Stdio::null(), Stdio::piped())?;
     node.wait_until_answering().await?;
     drop(node.take_log());
-    // Each is logged.
+    // Each SIGHUP makes the node write a log line.
     for _ in 0..3 {
         node.signal(Signal::HUP)?;
         tokio::time::sleep(POLL).await;
@@ -99,7 +99,7 @@ fn errors_have_their_exit_code_without_a_reader() -> Result<()> {
     Ok(())
 }
 
-/// Somebody has started the node once by hand, as root.
+/// Simulates an operator having started the node manually as root once.
 #[tokio::test]
 #[ignore = "needs root, a world-readable target directory"]
 async fn a_start_names_the_owner_of_files_that_it_cannot_read() -> Result<()> {
@@ -155,7 +155,7 @@ async fn an_agent_serves_on_after_a_hangup_and_without_a_reader() -> Result<()> 
     Ok(())
 }
 
-/// Its service does not answer, for example since the node that it should ask was replaced.
+/// The node's join target does not respond, for example because the target node was replaced.
 #[tokio::test]
 async fn a_waiting_node_answers_its_probes_and_its_service_manager() -> Result<()> {
     let target = format!("127.0.0.1:{}", suites::reserve_port()?);
@@ -202,7 +202,8 @@ async fn a_waiting_node_answers_its_probes_and_its_service_manager() -> Result<(
     Ok(())
 }
 
-/// The members remove the node of a suspended machine, which does not know of it when it continues.
+/// The members remove a node while its machine is suspended. When the machine resumes, the node is unaware that it was
+/// removed.
 #[tokio::test]
 async fn a_backup_is_not_content_with_the_word_of_a_removed_node() -> Result<()> {
     let directory = scratch("machine-suspended")?;
@@ -235,7 +236,7 @@ async fn a_backup_is_not_content_with_the_word_of_a_removed_node() -> Result<()>
         .expect_status(200)?;
     removed.signal(Signal::CONT)?;
 
-    // This profile knows no other address.
+    // The `fresh` profile has no other node's URL to fall back on.
     let unconfirmed = backup(&fresh)?;
     assert_eq!(unconfirmed.code, 3, "{unconfirmed:?}");
     let complete = backup(&known)?.succeeded("cgs ledger backup")?;

@@ -1,4 +1,5 @@
-//! The suites over real processes, one module each. They are one program, which is linked once.
+//! End-to-end suites that run real processes, one module per suite. They form a single test binary, so that linking
+//! happens only once.
 
 mod access;
 mod admin;

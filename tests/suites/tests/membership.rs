@@ -1,4 +1,4 @@
-//! Connections and open proposals of members who are removed or added.
+//! Tests how adding or removing a member affects its open connections and open proposals.
 
 use std::time::{Duration, Instant};
 
@@ -19,7 +19,7 @@ async fn opened(name: &str) -> Result<(Node, Consortium)> {
     Ok((node, consortium))
 }
 
-/// Opens connections of a member with both protocols, and uses each one once.
+/// Opens an HTTP/1.1 and an HTTP/2 connection as `member`, and sends one request on each.
 async fn connections(node: &Node, member: &Member) -> Result<Vec<Session>> {
     let mut open = Vec::new();
     for protocol in PROTOCOLS {
@@ -64,7 +64,8 @@ fn removal(member: &Member) -> Value {
     action("remove_member", &json!({"member_id": member.id}))
 }
 
-/// Sets a member again, which makes it Accepted until it confirms the state digest (G10).
+/// Returns a `set_member` action for an existing member. The action resets the member to Accepted until it acknowledges
+/// the state digest (G10).
 fn again(member: &Member, encryption_key: Option<&str>) -> Result<Value> {
     let certificate = std::fs::read_to_string(&member.certificate_file)?;
     let mut arguments = json!({"cert": certificate, "member_data": {"identifier": member.name}});
@@ -74,8 +75,8 @@ fn again(member: &Member, encryption_key: Option<&str>) -> Result<Value> {
     Ok(action("set_member", &arguments))
 }
 
-/// Checks that the certificate and the key of a removed member are rejected immediately, on connections that remained
-/// open. They are still the same connections, since they still serve public endpoints.
+/// Checks that a removed member's certificate and key are rejected immediately, even on connections that were already
+/// open. A request to a public endpoint confirms that each connection is still open.
 async fn is_shut_out(node: &Node, member: &Member, open: &mut [Session], proposal: &str) -> Result<()> {
     for session in &mut *open {
         assert_eq!(read_draft(session).await?, 401);
@@ -114,7 +115,8 @@ async fn a_removed_members_open_connection_is_refused_at_its_next_request() -> R
     is_shut_out(&node, leaving, &mut open, &waiting).await
 }
 
-/// The same for the holder of a recovery share, whose removal renews the ledger secret and the shares.
+/// Removing a recovery share holder also renews the ledger secret and the shares. The member's open connections must be
+/// rejected in this case too.
 #[tokio::test]
 async fn a_removed_share_holder_is_refused_as_well() -> Result<()> {
     let (node, consortium) = opened("membership-holder").await?;
@@ -138,8 +140,8 @@ async fn a_removed_share_holder_is_refused_as_well() -> Result<()> {
     Ok(())
 }
 
-/// A member that is set again is Accepted: open connections can only read (D17) until the member confirms the state
-/// digest.
+/// Repeating `set_member` resets a member to Accepted. Its open connections are then read-only (D17) until it
+/// acknowledges the state digest.
 #[tokio::test]
 async fn a_member_that_is_set_again_only_reads_until_it_confirms() -> Result<()> {
     let (node, consortium) = opened("membership-again").await?;
@@ -159,8 +161,8 @@ async fn a_member_that_is_set_again_only_reads_until_it_confirms() -> Result<()>
     Ok(())
 }
 
-/// All active members have accepted a contract, which waits for a member who is not active yet: the acknowledgement
-/// decides it.
+/// All active members have voted for a contract that still waits for an inactive member. That member's acknowledgement
+/// resolves the proposal.
 #[tokio::test]
 async fn d20_an_open_proposal_is_decided_when_an_accepted_member_activates() -> Result<()> {
     let (node, consortium) = opened("membership-activation").await?;
@@ -195,8 +197,8 @@ async fn d20_an_open_proposal_is_decided_when_an_accepted_member_activates() -> 
     Ok(())
 }
 
-/// Two of three members have accepted proposals of every kind. After the removal of the third, no further vote is
-/// necessary.
+/// Two of three members have voted for proposals of every kind. Once the third member is removed, the proposals pass
+/// without another vote.
 #[tokio::test]
 async fn removing_a_member_decides_proposals_that_waited_for_it() -> Result<()> {
     for (name, change) in [
@@ -264,7 +266,7 @@ fn of_every_kind() -> [Value; 5] {
     ]
 }
 
-/// Proposes a user document with two approvers, of which one has accepted; returns the id of the proposal.
+/// Proposes a user document with two approvers, one of whom accepts it. Returns the proposal ID.
 async fn propose_to(node: &Node, consortium: &Consortium, approvers: [usize; 2]) -> Result<&'static str> {
     let api = node.api(Some(consortium.first()))?;
     let approvers =
@@ -293,7 +295,7 @@ async fn propose_to(node: &Node, consortium: &Consortium, approvers: [usize; 2])
     Ok("sales")
 }
 
-/// Checks that both audits find no contradiction, and returns the report.
+/// Checks that neither audit implementation finds a contradiction, and returns the audit report.
 fn agrees(node: &Node) -> Result<String> {
     let ledger = node.ledger();
     recompute(&ledger, &["--ids"])?.succeeded("recompute.mjs")?;
@@ -315,7 +317,8 @@ async fn proposed(consortium: &Consortium, api: &Api, member: usize, actions: &[
         .to_owned())
 }
 
-/// Returns the state of a proposal that another request decides. It is answered before.
+/// Waits for a proposal to be resolved, and returns its state. The request that triggers the resolution receives its
+/// response before the proposal changes state.
 async fn decided(api: &Api, proposal: &str) -> Result<String> {
     let deadline = Instant::now() + Duration::from_secs(20);
     let mut found = state(api, proposal).await?;

@@ -1,5 +1,5 @@
-//! Tests the OpenAPI descriptions with schemathesis, which generates valid and invalid requests from them and compares
-//! the responses.
+//! Tests the OpenAPI descriptions with schemathesis, which generates valid and invalid requests and checks the
+//! responses against the descriptions.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -8,7 +8,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 use suites::{Result, World, python, repository, run, scratch};
 
-/// Probability of using a known value instead of a random text.
+/// Probability of using a known parameter value instead of a random string.
 const OFTEN: f32 = 0.8;
 
 #[tokio::test]
@@ -44,7 +44,7 @@ async fn responses_match_the_openapi_description() -> Result<()> {
     Ok(())
 }
 
-/// Runs schemathesis; returns whether it succeeded, and its output.
+/// Runs schemathesis, and returns whether it succeeded along with its output.
 fn ask(config: &Path, directory: &Path, description: &str) -> Result<(bool, String)> {
     let program = python().with_file_name("schemathesis");
     let mut command = Command::new(program);
@@ -57,7 +57,7 @@ fn ask(config: &Path, directory: &Path, description: &str) -> Result<(bool, Stri
     Ok((finished.code == 0, format!("{}{}", finished.stdout, finished.stderr)))
 }
 
-/// Returns its connection settings: address, trusted certificate, and client identity.
+/// Returns the schemathesis connection settings: the hooks file, the trusted certificate and the client identity.
 fn connection(world: &World) -> String {
     let first = world.consortium.first();
     format!(
@@ -69,7 +69,7 @@ fn connection(world: &World) -> String {
     )
 }
 
-/// Returns known values for the parameters, so that requests pass the first checks.
+/// Returns schemathesis settings with known parameter values, so that generated requests get past the initial checks.
 fn words(world: &World) -> Result<String> {
     let shown = world.room.asks(&json!({"value": "v"}))?;
     let ids = json!([

@@ -1,4 +1,5 @@
-//! The packages for Python and TypeScript, as their users install them: tests in `tests/packages`, with a service and a sidecar.
+//! Runs the tests in `tests/packages`, which install the Python and TypeScript packages as users would and run them
+//! against a service and a sidecar.
 
 use std::process::Command;
 
@@ -9,7 +10,7 @@ fn test(script: &str) -> Result<()> {
     command.args(["-m", "pytest", "-q", "--tb=short", "-rs", "-p", "no:cacheprovider"]);
     command
         .env("CGS_BIN", cgs_binary())
-        // Plugins of other packages would only cost time.
+        // Do not load other packages' pytest plugins, which would only slow the run down.
         .env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
         .env("PYTHONDONTWRITEBYTECODE", "1");
     print!(
@@ -19,13 +20,13 @@ fn test(script: &str) -> Result<()> {
     Ok(())
 }
 
-/// Types `docs/workloads/write.md`, with the example that it shows.
+/// Runs the commands in `docs/workloads/write.md` with the example that the guide shows.
 #[test]
 fn the_guide_for_programs_works_as_it_is_written() -> Result<()> {
     test("test_guide.py")
 }
 
-/// Runs the clean room of `docs/tutorials/three-organisations.md` with the package for Python.
+/// Runs the clean room from `docs/tutorials/three-organisations.md` using the Python package.
 #[test]
 #[ignore = "needs user namespaces"]
 fn the_clean_room_of_the_tutorial_runs_in_python() -> Result<()> {
@@ -42,7 +43,7 @@ fn programs_for_earlier_releases_run_unchanged() -> Result<()> {
     test("test_released.py")
 }
 
-/// Asks `cgs dev` and the clean rooms in memory the same, and reviews results.
+/// Sends the same requests to `cgs dev` and to the in-memory clean rooms, and also tests result review.
 #[test]
 fn clean_rooms_in_memory_answer_as_real_ones() -> Result<()> {
     test("test_fakes.py")
@@ -53,7 +54,7 @@ fn lost_answers_and_restarts_of_the_sidecar_repeat_nothing_that_counts() -> Resu
     test("test_requests.py")
 }
 
-/// Has a scripted sidecar lose answers, and compares what programs repeat.
+/// Uses a scripted sidecar that drops responses, and compares the requests that workloads retry.
 #[test]
 fn what_a_program_repeats_counts_once() -> Result<()> {
     test("test_repeats.py")
@@ -70,13 +71,13 @@ fn secrets_and_tokens_go_to_no_proxy_and_to_no_other_server() -> Result<()> {
     test("test_destinations.py")
 }
 
-/// Charges budgets in each language, and runs `examples/approved-analyses`.
+/// Charges budgets from each language's package, and runs `examples/approved-analyses`.
 #[test]
 fn programs_run_only_the_analyses_that_all_owners_have_approved() -> Result<()> {
     test("test_analyses.py")
 }
 
-/// Asks, begins and answers in each language, by connections that lose answers.
+/// Asks, starts and answers questions from each language's package, over connections that drop responses.
 #[test]
 fn a_question_is_charged_and_answered_once() -> Result<()> {
     test("test_questions.py")
@@ -87,7 +88,7 @@ fn packages_are_installed_from_their_files_and_from_a_git_url() -> Result<()> {
     test("test_install.py")
 }
 
-/// Runs the query engine's own tests, and types `docs/tutorials/private-query.md`.
+/// Runs the query engine's own tests and the commands in `docs/tutorials/private-query.md`.
 #[test]
 fn query_engine_passes_its_tests_and_its_tutorial() -> Result<()> {
     test("test_answers.py")

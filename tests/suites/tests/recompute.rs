@@ -1,7 +1,7 @@
-//! A JavaScript program that shares no code with the service recomputes every decision of a long history, see
-//! `tools/audit/recompute.mjs`. It also detects forged ledgers.
+//! Tests `tools/audit/recompute.mjs`, a JavaScript program that shares no code with the service. The program must
+//! replay every decision in a long history, and detect forged ledgers.
 //!
-//! `CGS_DECISIONS` sets the length of the history, `CGS_SEED` repeats its choices.
+//! `CGS_DECISIONS` sets the length of the history, and `CGS_SEED` reproduces its random choices.
 
 use std::collections::HashSet;
 use std::path::Path;
@@ -30,7 +30,7 @@ use suites::Result;
 
 const DECISIONS: usize = 120;
 
-/// Prints a summary of the history and the result.
+/// Prints a summary of the generated history and of the audit result.
 fn tell(world: &World, report: &Value) {
     let told = &world.told;
     println!(
@@ -77,13 +77,13 @@ async fn d39_every_decision_of_a_long_history_is_recomputed_from_the_ledger() ->
     }
     world.disagree().await?;
     world.wait_for_a_member(&founders[2]).await?;
-    // The service is not open yet.
+    // Make some decisions before the service is open.
     world.go_on(first).await?;
     world.open().await?;
     world.change_the_rules().await?;
     world.wait_for_a_newcomer().await?;
     world.go_on(rest / 2).await?;
-    // The program also reads the open chunk.
+    // The audit script can also read the incomplete chunk of a running node.
     recompute(&node.ledger(), &[])?.succeeded("recompute.mjs on the ledger of a running node")?;
     node.stop().await?;
     node.start().await?;
@@ -112,7 +112,7 @@ async fn d39_every_decision_of_a_long_history_is_recomputed_from_the_ledger() ->
     Ok(())
 }
 
-/// Starts a service, whose founders activate themselves.
+/// Starts a service and activates its founding members.
 async fn founded(name: &str) -> Result<(Node, World, Vec<String>)> {
     let directory = scratch(name)?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
@@ -126,8 +126,8 @@ async fn founded(name: &str) -> Result<(Node, World, Vec<String>)> {
     Ok((node, world, founders))
 }
 
-/// The clock of a member was ahead, within the tolerance and beyond it: the member can propose again immediately, and
-/// both audits agree.
+/// A member's clock was ahead, both within and beyond the tolerance. The member can propose again immediately, and both
+/// audits accept the ledger.
 #[tokio::test]
 async fn a_member_whose_clock_was_ahead_can_propose_again() -> Result<()> {
     let (mut node, mut world, founders) = founded("clock-ahead").await?;
@@ -154,7 +154,7 @@ async fn a_member_whose_clock_was_ahead_can_propose_again() -> Result<()> {
     audited(&node)
 }
 
-/// Has both programs repeat the decisions of a ledger.
+/// Replays the decisions in the node's ledger with both audit implementations.
 fn audited(node: &Node) -> Result<()> {
     agree(&node.ledger(), &node.service_certificate())
 }
@@ -191,7 +191,7 @@ fn audit_archives(folder: &str, scratch_name: &str) -> Result<()> {
             if !ledger.exists() {
                 continue;
             }
-            // The nodes of a service have the same ledger.
+            // All nodes of a service have the same ledger, so audit each ledger only once.
             let last = chunks::read(&ledger)?.pop().ok_or("an empty ledger")?;
             if audited.insert(last.bytes) {
                 agree(&ledger, &node.join("service_cert.pem"))?;
@@ -202,7 +202,8 @@ fn audit_archives(folder: &str, scratch_name: &str) -> Result<()> {
     Ok(())
 }
 
-/// The certificate that a proposal has asked for is not in the ledger if the proposal failed later. Both audits agree nevertheless.
+/// If a proposal requests a certificate and then fails, the certificate is not in the ledger. Both audits must still
+/// accept the ledger.
 #[tokio::test]
 async fn a_failed_proposal_that_got_a_certificate_is_recomputed() -> Result<()> {
     let (mut node, mut world, founders) = founded("certificate-lost").await?;

@@ -1,4 +1,4 @@
-//! The service as a transparency ledger, as people without `cgs` use it.
+//! Tests the service as a transparency ledger, using third-party tools instead of `cgs`.
 
 use std::path::Path;
 
@@ -7,14 +7,14 @@ use suites::{
     Consortium, KeyFolder, Node, Result, Settings, action, cgs, run_with_statements, scratch, wait_until_recovered,
 };
 
-/// Runs `cgs` as the first member, and returns its JSON.
+/// Runs `cgs` as the first member, and returns the JSON output.
 fn told(profiles: &Path, arguments: &[&str]) -> Result<Value> {
     let arguments = [arguments, &["--output", "json"]].concat();
     let said = cgs(profiles, &arguments)?.succeeded(&arguments.join(" "))?;
     Ok(serde_json::from_str(&said)?)
 }
 
-/// Writes the published keys of the service where pyscitt looks for them.
+/// Writes the service's published keys to the location where pyscitt expects them.
 async fn write_keys(node: &Node, directory: &Path) -> Result<()> {
     let keys = node
         .api(None)?
@@ -25,7 +25,8 @@ async fn write_keys(node: &Node, directory: &Path) -> Result<()> {
     Ok(std::fs::write(directory.join("keys/service.cbor"), &keys.body)?)
 }
 
-/// Has a publisher sign and register a statement with pyscitt, once the members have admitted it.
+/// Has a publisher sign and register a statement with pyscitt. Registration succeeds only after the members have
+/// admitted the publisher.
 async fn publish(node: &Node, consortium: &Consortium, files: &str) -> Result<()> {
     let made = run_with_statements("statements.py", &["issuer", files])?;
     let issuer = made.succeeded("statements.py issuer")?;
@@ -54,7 +55,7 @@ fn verify_with_others(files: &str, number: usize) -> Result<()> {
     Ok(())
 }
 
-/// Also after a recovery, with which the service gets another key.
+/// The statements must also verify after a recovery, which gives the service a new key.
 #[tokio::test]
 async fn others_verify_what_the_members_decided_and_what_was_released() -> Result<()> {
     let directory = scratch("statements")?;

@@ -1,10 +1,12 @@
-//! Accepted contracts are identical to their drafts, digit by digit, although scripts process them in between.
+//! Checks that an accepted contract is identical to its draft, digit for digit, even though the constitution's scripts
+//! process it in between.
 
 use serde_json::Value;
 use suites::{API_VERSION, Result, open_service};
 
-/// Values that JavaScript formats differently: numbers with all digits, large and small ones, names that look like an
-/// index, surrogate halves. (Duplicate members and numbers without an exact representation are rejected.)
+/// JSON that JavaScript would serialise differently: full-precision numbers, very large and very small numbers, keys
+/// that look like array indices, and surrogate pairs. (Duplicate keys and numbers without an exact representation are
+/// rejected.)
 const DATA: &str = r#"{"b":[0.36298962312359884,2.225073858507201e-308,9007199254740991,1.0,-0,1e21,0.000001,1e-7],
     "10":{"2":0,"z":1,"1":2},"9":"\ud83d\ude00\u2028/","a":{"__proto__":1,"a":2}}"#;
 

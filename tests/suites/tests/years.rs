@@ -16,7 +16,7 @@ use suites::{Finished, Result, Running, Settings, cgs_binary, chunks, node_binar
 const MEMBERS: [&str; 3] = ["ada", "birch", "cedar"];
 const LIMIT: Duration = Duration::from_secs(150);
 
-/// A consortium whose clock is `day` days ahead.
+/// A consortium whose clock is `day` days ahead of real time.
 struct Years {
     directory: PathBuf,
     library: PathBuf,
@@ -39,7 +39,8 @@ impl Years {
         command
     }
 
-    /// Runs a command that `cgs` begins with or without its name, as printed in `next:` lines.
+    /// Runs a `cgs` command line without checking its exit code. The leading `cgs` is optional, so commands can be
+    /// copied from `next:` lines.
     fn attempt(&self, line: &str) -> Result<Finished> {
         let words = line.strip_prefix("cgs ").unwrap_or(line).split_whitespace();
         run(self.command(cgs_binary()).args(words))
@@ -53,16 +54,16 @@ impl Years {
         Ok(serde_json::from_str(&self.say(&format!("{line} --output json"))?)?)
     }
 
-    /// Moves the clock of all processes that run.
+    /// Sets the clock of all running processes to `day` days ahead.
     fn set_clock(&mut self, day: u32) -> Result<()> {
         self.day = day;
         std::fs::write(self.directory.join("clock"), format!("+{day}d\n"))?;
-        // A process reads the file once a second.
+        // Wait for the change to take effect. Each process rereads the clock file once per second.
         std::thread::sleep(Duration::from_secs(3));
         Ok(())
     }
 
-    /// Moves the clock, and restarts the node with it.
+    /// Stops the node, moves the clock to `day`, and starts the node again.
     fn go_to(&mut self, day: u32) -> Result<()> {
         if let Some(mut node) = self.node.take() {
             let pid = Pid::from_raw(node.0.id().cast_signed()).ok_or("the node has no process id")?;
@@ -74,7 +75,7 @@ impl Years {
         until("the node starts", || self.is_ready(&self.url))
     }
 
-    /// Starts the node in a directory, which writes its log there.
+    /// Starts the node in the directory `name`, and writes its log to that directory.
     fn start_node(&self, name: &str) -> Result<Running> {
         let directory = self.directory.join(name);
         let log = OpenOptions::new()
@@ -82,7 +83,8 @@ impl Years {
             .append(true)
             .open(directory.join("node.log"))?;
         let mut command = self.command(node_binary());
-        // What waits for thirty days waits until the service has run for so long.
+        // Fake the monotonic clock too, because a 30-day waiting period only ends once the service has been running for
+        // that long.
         command.env("FAKETIME_DONT_FAKE_MONOTONIC", "0");
         command.current_dir(directory).args(["node", "--config", "node.json"]);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
@@ -94,7 +96,7 @@ impl Years {
         Ok(run(Command::new("curl").args(["--silent", "--insecure", "--fail", &ready]))?.code == 0)
     }
 
-    /// Has another node join, which all members trust. Returns it with its address.
+    /// Starts another node and has all members trust it. Returns the node's process and URL.
     fn join_node(&self, name: &str) -> Result<(Running, String)> {
         let address = format!("127.0.0.1:{}", Settings::on_free_port()?.port);
         let first = self.url.trim_start_matches("https://");
@@ -119,7 +121,7 @@ impl Years {
         Ok((node, url))
     }
 
-    /// Has a member join, after the vote of those who are there.
+    /// Adds and logs in the member `name`, after the existing members in `others` have voted for it.
     fn join(&self, name: &str, others: &[&str]) -> Result<()> {
         let at = if others.is_empty() { "service/" } else { "" };
         if let [founder, rest @ ..] = others {
@@ -140,7 +142,8 @@ impl Years {
         Ok(())
     }
 
-    /// Has each member type what its inbox says, until nothing is left.
+    /// Has each member run the commands that its inbox suggests until the inbox is empty. Returns the kinds of the
+    /// items handled.
     fn clear_inboxes(&self) -> Result<Vec<String>> {
         let mut kinds = Vec::new();
         for name in MEMBERS {
@@ -163,7 +166,7 @@ impl Years {
         Ok(kinds)
     }
 
-    /// Has all agree on a contract.
+    /// Creates a contract and has all members accept it.
     fn agree(&self, contract: &str) -> Result<()> {
         std::fs::write(self.directory.join("contract.json"), r#"{"purpose": "trial"}"#)?;
         self.say(&format!(
@@ -194,7 +197,7 @@ impl Years {
     }
 }
 
-/// Waits until something holds. Most questions start a process, so the pauses between them become longer.
+/// Waits until `holds` returns `true`. The polling interval backs off, because most checks start a process.
 fn until(what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
     let started = Instant::now();
     let mut pause = Duration::from_millis(100);
@@ -245,13 +248,13 @@ fn d43_two_years_pass_and_nobody_is_locked_out() -> Result<()> {
     years.say("--profile birch member spare --dir safe")?;
     assert_eq!(years.clear_inboxes()?, [""; 0]);
 
-    // Each year, the inboxes name what ends within a month, and the command that renews it.
+    // Each year, the inboxes list whatever expires within a month, with the command that renews it.
     for (year, day) in [(1, 340), (2, 680)] {
         years.go_to(day)?;
         let kinds = years.clear_inboxes()?;
         let count = |wanted: &str| kinds.iter().filter(|kind| *kind == wanted).count();
         assert_eq!((count("certificate"), count("serviceCertificate")), (3, 1), "{kinds:?}");
-        // After the end of the earlier certificates, everything goes on without a login.
+        // After the previous certificates expire, members can continue without logging in again.
         years.go_to(day + 40)?;
         for name in MEMBERS {
             assert_eq!(
@@ -263,7 +266,7 @@ fn d43_two_years_pass_and_nobody_is_locked_out() -> Result<()> {
         assert_eq!(years.ids()?, ids);
     }
 
-    // A thief has the everyday key of birch, and renews its certificate.
+    // An attacker steals birch's signing key and renews the certificate.
     suites::copy_directory(&years.directory.join("profiles"), &years.directory.join("thief"))?;
     let thief = "--profile-dir thief --profile birch";
     years.say(&format!("{thief} member renew --dir stolen"))?;
@@ -294,7 +297,8 @@ fn d43_two_years_pass_and_nobody_is_locked_out() -> Result<()> {
         "{log}"
     );
 
-    // The spare key of birch is lost. Its everyday key names another one, which can sign after thirty days.
+    // Birch loses its spare key. It registers a new spare key with its signing key, and the new key becomes usable
+    // after 30 days.
     years.say("--profile birch member spare --lost --dir next")?;
     let renewal = "--profile birch member renew --spare-key next/birch_spare_privk.pem";
     let early = years.attempt(renewal)?;
@@ -309,11 +313,11 @@ fn d43_two_years_pass_and_nobody_is_locked_out() -> Result<()> {
     years.agree("after-the-wait")?;
     until("the new spare key counts", || Ok(years.attempt(renewal)?.code == 0))?;
 
-    // Both audits follow the members.
+    // Both audits must accept the members' key and certificate changes.
     audit(&years, &years.directory.join("service/ledger"))
 }
 
-/// Returns the last record of the wait of a proposal.
+/// Returns the ledger's latest waiting period record for a proposal.
 fn wait_of(ledger: &Path, proposal: &str) -> Result<Value> {
     let mut wait = Value::Null;
     for entry in chunks::read(ledger)? {
@@ -326,7 +330,7 @@ fn wait_of(ledger: &Path, proposal: &str) -> Result<Value> {
     Ok(wait)
 }
 
-/// Has both audits repeat the decisions in a ledger.
+/// Replays the decisions in a ledger with both audits.
 fn audit(years: &Years, ledger: &Path) -> Result<()> {
     let directory = ledger.display();
     years.say(&format!(
@@ -356,7 +360,7 @@ fn d47_a_removal_outlives_the_primary_and_no_date_hastens_it() -> Result<()> {
         "{decided}"
     );
 
-    // The first node was the primary. Half of the time has passed when it is lost.
+    // Kill the first node, which is the primary, halfway through the waiting period.
     years.set_clock(15)?;
     years.node = None;
     years.url = second_url;
@@ -372,13 +376,14 @@ fn d47_a_removal_outlives_the_primary_and_no_date_hastens_it() -> Result<()> {
     }
     assert_eq!(years.ids()?.len(), 3);
     years.set_clock(31)?;
-    // All clocks say that the time is over, and a member signs that, too. The service has run for a minute.
+    // Every clock shows that the waiting period is over, and a member signs a request with that date. However, the
+    // service has only been running for a minute.
     years.say("--profile birch service verify --accept virtual-platform")?;
     years.say("--profile birch member activate")?;
     std::thread::sleep(Duration::from_secs(5));
     assert_eq!(years.ids()?.len(), 3);
 
-    // The first node comes back as a follower. Then cedar signs something, and stays.
+    // The first node returns as a backup. Cedar then signs a request, which cancels its removal.
     let first = years.start_node("service")?;
     let service = format!("--url {} --service-cert service/service_cert.pem", years.url);
     let identity = "--member-cert cedar_cert.pem --member-key cedar_privk.pem";
@@ -387,7 +392,7 @@ fn d47_a_removal_outlives_the_primary_and_no_date_hastens_it() -> Result<()> {
     years.say("--profile cedar member activate")?;
     let ledger = |node: &str| years.directory.join(node).join("ledger");
     for node in ["service", "second", "third"] {
-        // The last entry can be incomplete while it is written.
+        // Retry on errors, because the last ledger entry may be incomplete while it is being written.
         until("the node knows that cedar stays", || {
             Ok(wait_of(&ledger(node), proposal).is_ok_and(|wait| wait["endedBy"].is_string()))
         })?;

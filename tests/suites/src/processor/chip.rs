@@ -1,4 +1,5 @@
-//! The chip of a simulated SEV-SNP processor. Also part of the unit tests of the crate `node`.
+//! Keys, certificates and report signing for the simulated SEV-SNP CPU. The unit tests of the `node` crate also include
+//! this file.
 
 use attestation::snp;
 use crypto::{Curve, SigningKey};
@@ -9,27 +10,27 @@ use rcgen::{
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
-/// The published root key that test builds accept.
+/// Path of the publicly known root key that test builds trust.
 const ROOT_KEY: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
     "/../../tests/data/attestation/simulated/root_privk.pem"
 );
-/// Number of signed bytes of a report; the signature follows.
+/// Length in bytes of the signed part of a report. The signature follows this part.
 const SIGNED: usize = 0x2a0;
-/// Versions of boot loader, TEE, SNP firmware and microcode.
+/// The boot loader, TEE, SNP firmware and microcode versions.
 const TCB: [u8; 8] = [4, 0, 0, 0, 0, 0, 0x18, 0xdb];
 const CHIP_ID: [u8; 64] = [0x11; 64];
 
-/// The key of the chip with its certificate chain.
+/// The simulated chip's signing key (VCEK) and its certificate chain.
 pub(super) struct Chip {
     key: SigningKey,
     pub(super) chain: String,
 }
 
-/// Claims in the reports of a guest.
+/// The claims that appear in a guest's attestation reports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Claims {
-    /// Launch measurement.
+    /// The guest's launch measurement.
     pub(super) measurement: [u8; 48],
     pub(super) host_data: [u8; 32],
     /// Committed firmware versions, in the order of [`TCB`].
@@ -47,7 +48,7 @@ impl Default for Claims {
 }
 
 impl Chip {
-    /// Issues the certificates as AMD does, except that all keys are on P-384.
+    /// Creates a chip with a certificate chain like AMD's, except that all keys use P-384.
     pub(super) fn new() -> Result<Self> {
         let root_key = SigningKey::from_pem(&std::fs::read_to_string(ROOT_KEY)?)?;
         let mut root = authority("ARK-Milan");
@@ -73,7 +74,8 @@ impl Chip {
         Ok(Self { key, chain })
     }
 
-    /// Signs a report with these data (AMD 56860, "ATTESTATION_REPORT", version 3).
+    /// Returns a signed attestation report with the given claims and report data (AMD 56860, "ATTESTATION_REPORT",
+    /// version 3).
     pub(super) fn report(&self, claims: &Claims, report_data: &[u8]) -> Result<Vec<u8>> {
         let mut report = vec![0; snp::SIZE];
         let mut put = |at: usize, bytes: &[u8]| report[at..at + bytes.len()].copy_from_slice(bytes);
@@ -97,13 +99,13 @@ impl Chip {
     }
 }
 
-/// AMD's extensions of a chip's certificate (AMD 57230, section 3).
+/// Returns the AMD-specific extensions of a VCEK certificate (AMD 57230, section 3).
 fn extensions() -> Vec<CustomExtension> {
     let extension = |arc: &[u64], value: &[u8]| {
         CustomExtension::from_oid_content(&[&[1, 3, 6, 1, 4, 1, 3704, 1][..], arc].concat(), value.to_vec())
     };
     vec![
-        // IA5String, 15 characters.
+        // The product name, as a DER IA5String of 15 characters.
         extension(&[2], b"\x16\x0fMilan-Simulated"),
         extension(&[3, 1], &[2, 1, 4]),
         extension(&[3, 2], &[2, 1, 0]),

@@ -1,12 +1,13 @@
-//! Evidence as the guest components of Confidential Containers give it to a pod: the report field by field.
+//! Evidence in the format that the Confidential Containers guest components provide to a pod, with the attestation
+//! report split into JSON fields.
 
 use serde_json::{Value, json};
 
 use super::chip::{Chip, Claims};
 use crate::Result;
 
-/// Returns evidence of a pod on the simulated processor that binds these bytes, followed by zeros. The host provides all
-/// certificates.
+/// Returns evidence for a pod on the simulated CPU. The report data is `bound`, padded with zeros. The evidence
+/// includes the full certificate chain, as if the host had provided it.
 ///
 /// # Errors
 /// If a certificate cannot be issued.
@@ -24,7 +25,7 @@ pub fn guest_evidence(bound: &[u8]) -> Result<Value> {
     Ok(json!({"attestation_report": fields(&report), "cert_chain": certificates}))
 }
 
-/// Returns the fields of a report of version 3 (AMD 56860, "ATTESTATION_REPORT").
+/// Converts a version 3 attestation report to JSON fields (AMD 56860, "ATTESTATION_REPORT").
 fn fields(report: &[u8]) -> Value {
     let bytes = |at: usize, length: usize| &report[at..at + length];
     let number = |at: usize, length: usize| {

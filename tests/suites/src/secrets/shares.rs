@@ -11,18 +11,18 @@ use crate::chunks::Entry;
 
 const SHARES: &str = "public:ccf.internal.recovery_shares";
 const LIMBS: usize = 10;
-/// Prime of the field of the shares: 2^31 - 1.
+/// The prime modulus of the secret-sharing field, 2^31 - 1.
 const PRIME: u64 = (1 << 31) - 1;
 
-/// One set of recovery shares in the ledger.
+/// A set of recovery shares that one ledger transaction issued.
 pub struct Issued {
-    /// Sequence number of the transaction that issued them.
+    /// Sequence number of the transaction that issued the shares.
     pub seqno: u64,
     encrypted: BTreeMap<String, Vec<u8>>,
     wrapped: Vec<u8>,
 }
 
-/// A member's share: the values of ten polynomials at x, with x = 0 for an owner.
+/// A member's recovery share: the values of ten polynomials at `x`. For a recovery owner, `x` is 0.
 #[derive(Clone, Debug)]
 pub struct Share {
     x: u64,
@@ -34,7 +34,7 @@ fn decode(value: &Value) -> Result<Vec<u8>> {
 }
 
 impl Issued {
-    /// Returns all sets of a ledger, oldest first.
+    /// Returns all share sets in a ledger, oldest first.
     ///
     /// # Errors
     /// If a record does not have the documented format.
@@ -57,25 +57,25 @@ impl Issued {
         Ok(all)
     }
 
-    /// Returns the last set of a ledger.
+    /// Returns the most recent share set in a ledger.
     ///
     /// # Errors
-    /// As [`Self::all`], and if there are none.
+    /// If a record is malformed (see [`Self::all`]), or the ledger contains no share set.
     pub fn last(entries: &[Entry]) -> Result<Self> {
         Self::all(entries)?
             .pop()
             .ok_or_else(|| "the ledger holds no recovery shares".into())
     }
 
-    /// Returns the member ids of the holders.
+    /// Returns the IDs of the members that hold a share.
     pub fn holders(&self) -> impl Iterator<Item = &str> {
         self.encrypted.keys().map(String::as_str)
     }
 
-    /// Decrypts the share of a member.
+    /// Decrypts a member's recovery share with the private key `key`.
     ///
     /// # Errors
-    /// If the member has none, or it is for another key.
+    /// If the member has no share, or the share is encrypted to a different key.
     pub fn share(&self, member: &str, key: &str) -> Result<Share> {
         let encrypted = self
             .encrypted
@@ -97,10 +97,10 @@ impl Issued {
         })
     }
 
-    /// Unwraps the ledger secret with the wrapping key from these shares.
+    /// Reconstructs the wrapping key from `shares`, and uses it to unwrap the ledger secret.
     ///
     /// # Errors
-    /// If the shares yield a wrong key.
+    /// If the shares yield the wrong key.
     pub fn unwrap(&self, shares: &[Share]) -> Result<[u8; 32]> {
         let secret: Vec<u8> = (0..LIMBS)
             .flat_map(|limb| at_zero(shares, limb).to_le_bytes()[..4].to_vec())
@@ -110,8 +110,8 @@ impl Issued {
     }
 }
 
-/// Interpolates the polynomial through these points at 0 (Lagrange). A single point yields its own value, which is the
-/// secret for an owner and for a threshold of one.
+/// Evaluates the polynomial through the shares at 0 by Lagrange interpolation. A single share yields its own value,
+/// which is the secret if the holder is a recovery owner or the threshold is one.
 fn at_zero(shares: &[Share], limb: usize) -> u64 {
     let term = |share: &Share| {
         let others = shares.iter().filter(|other| other.x != share.x);
@@ -138,7 +138,7 @@ fn power(base: u64, exponent: u64) -> u64 {
 mod tests {
     use super::*;
 
-    /// 5 + 7x + 11x², in every limb.
+    /// Returns a share whose limbs all equal 5 + 7x + 11x².
     fn point(x: u64) -> Share {
         Share {
             x,

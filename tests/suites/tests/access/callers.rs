@@ -1,4 +1,4 @@
-//! All kinds of callers, in the order of the columns of the table.
+//! The kinds of caller to test, in the same order as the columns of the access table.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -12,19 +12,19 @@ use crate::access::table::CALLERS;
 /// The name of the caller that presents no credentials.
 pub const ANONYMOUS: &str = "no one";
 
-/// A caller.
+/// One kind of caller, with its credentials.
 pub struct Caller<'a> {
-    /// Description for failure messages.
+    /// The caller's description, for use in failure messages.
     pub name: &'static str,
-    /// The contract that replaces `c` in the table.
+    /// The contract ID to substitute for `c` in the access table.
     pub contract: &'static str,
-    /// Client certificate, with whose key the caller also signs.
+    /// The identity that the caller uses for its client certificate and for signing.
     pub certificate: Option<&'a Member>,
     api: Api,
     evidence: Option<CleanRoom>,
 }
 
-/// Returns all callers.
+/// Returns one caller for each column of the access table.
 pub fn callers(world: &World) -> Result<[Caller<'_>; CALLERS]> {
     let certified = |name, certificate| -> Result<Caller<'_>> {
         let api = world.node.api(certificate)?;
@@ -68,7 +68,8 @@ pub fn callers(world: &World) -> Result<[Caller<'_>; CALLERS]> {
 }
 
 impl Caller<'_> {
-    /// Sends an application request. All callers send the same signed body; clean rooms add their evidence.
+    /// Sends an application request. Every caller sends the same signed body, and clean rooms also attach their
+    /// evidence.
     pub async fn ask(&self, world: &World, method: Method, path: &str, said: &Value) -> Result<Answer> {
         if method != Method::POST && method != Method::PUT {
             return self.api.send(method, path, "application/json", Vec::new()).await;
@@ -94,7 +95,8 @@ impl Caller<'_> {
             None => self.api.send(Method::POST, path, "application/json", said).await,
         }
     }
-    /// Sends a proposal in the body that also has personal data, signed if the caller has a key.
+    /// Sends a proposal in the request format that also carries personal data. The proposal is included only if the
+    /// caller has a key to sign it.
     pub async fn propose_privately(&self, path: &str, said: &Value) -> Result<Answer> {
         let mut body = json!({"personalData": []});
         if let Some(signer) = self.certificate {

@@ -1,4 +1,5 @@
-//! Access control: every route with every kind of caller, compared with a manually written table.
+//! Access control tests. Calls every route as every kind of caller, and compares the responses with a hand-written
+//! table.
 
 mod callers;
 mod table;
@@ -17,7 +18,8 @@ async fn every_route_admits_exactly_the_callers_in_the_table() -> Result<()> {
     sweep(&World::start("access").await?, false).await
 }
 
-/// Plays the whole table again after the vote, so that a route is public only if its row says so.
+/// Rechecks the whole access table with members-only governance enabled. A route must remain public only if its row
+/// declares it public.
 #[tokio::test]
 async fn d51_members_only_governance_closes_every_route_that_is_not_declared_public() -> Result<()> {
     let world = World::start("access-members-only").await?;
@@ -26,7 +28,7 @@ async fn d51_members_only_governance_closes_every_route_that_is_not_declared_pub
     sweep(&world, true).await
 }
 
-/// Calls every route as every kind of caller, and compares the outcomes with the table.
+/// Calls every route as every kind of caller, and compares the outcomes with the access table.
 async fn sweep(world: &World, is_members_only: bool) -> Result<()> {
     let rows = rows(is_members_only)?;
     let known: BTreeSet<String> = rows.iter().map(|row| row.route.clone()).collect();
@@ -76,7 +78,7 @@ async fn sweep(world: &World, is_members_only: bool) -> Result<()> {
     Ok(())
 }
 
-/// A caller with access to events and releases can follow them as long as it has access.
+/// A caller can stream events and key releases for as long as it has access to them.
 #[tokio::test]
 async fn events_and_releases_are_followed_live() -> Result<()> {
     let world = World::start("access-streams").await?;
@@ -149,7 +151,7 @@ async fn served(world: &World) -> Result<BTreeSet<String>> {
     Ok(routes)
 }
 
-/// Returns the values of the placeholders in <>.
+/// Returns the values to substitute for the `<name>` placeholders in the access table.
 async fn words(world: &World) -> Result<BTreeMap<String, String>> {
     let api = world.node.api(None)?;
     let node = api.get("/node/network/nodes/self").await?.json()?["node_id"].clone();
@@ -219,7 +221,7 @@ async fn ask(world: &World, row: &Row, caller: &Caller<'_>, words: &BTreeMap<Str
     }
 }
 
-/// Returns the message type of a governance route.
+/// Returns the signed message type that a governance route expects.
 fn signed_as(template: &str) -> Option<&'static str> {
     let kinds = [
         (":create", "proposal"),
@@ -247,7 +249,7 @@ fn fill(text: &str, words: &BTreeMap<String, String>) -> String {
 
 fn outcome(answer: &Answer) -> Outcome {
     let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-    // Errors for pods are a URL that ends with the code.
+    // In error responses to pods, `type` is a URL whose last segment is the error code.
     let of_pods = body["type"].as_str().and_then(|kind| kind.rsplit('/').next());
     let code = body["error"]["code"].as_str().or(of_pods).unwrap_or_default();
     (answer.status, code.to_owned())

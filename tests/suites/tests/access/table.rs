@@ -1,30 +1,31 @@
-//! Parser of the access table.
+//! Parses the access table in `tests/data/access.tsv`.
 
 use std::collections::BTreeMap;
 
 use suites::{Result, repository};
 
-/// Number of kinds of callers, and of columns.
+/// Number of caller kinds. The access table has one column for each.
 pub const CALLERS: usize = 13;
 
-/// Expected response: status, and error code, if any.
+/// A response's status and error code. The code is empty if there is no error.
 pub type Outcome = (u16, String);
 
-/// One route.
+/// A row of the access table: one route and its expected responses.
 pub struct Row {
-    /// Route as in the OpenAPI description: `GET /app/contracts`.
+    /// The route as the OpenAPI description lists it, such as `GET /app/contracts`.
     pub route: String,
     /// Expected response for each kind of caller.
     pub outcomes: Vec<Outcome>,
-    /// Path parameters.
+    /// Values for the route's path parameters.
     pub parameters: BTreeMap<String, String>,
-    /// Query string with its question mark, or empty.
+    /// The query string, including the leading `?`. Empty if there is no query.
     pub query: String,
-    /// JSON body with unresolved placeholders in <>.
+    /// The JSON request body, with `<name>` placeholders not yet substituted.
     pub body: String,
 }
 
-/// Returns all rows in order, with the outcomes for a service with or without members-only governance.
+/// Returns the rows of the access table in order. `is_members_only` selects the outcomes that apply under members-only
+/// governance.
 pub fn rows(is_members_only: bool) -> Result<Vec<Row>> {
     let text = std::fs::read_to_string(repository().join("tests/data/access.tsv"))?;
     let lines = || text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));

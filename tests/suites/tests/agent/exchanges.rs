@@ -1,34 +1,34 @@
-//! Parser of the recorded exchanges, and comparison of answers with their shapes.
+//! Parses the recorded request/response exchanges, and compares responses with their expected shapes.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 use suites::{Answer, Result, repository};
 
-/// Texts that names stand for.
+/// Values of the `$name` variables in the recorded exchanges, keyed by name.
 pub type Words = BTreeMap<String, String>;
 
-/// A request, and the expected answer.
+/// A request and its expected response.
 pub struct Exchange {
-    /// Command of `az cleanroom governance` that sends the request.
+    /// The `az cleanroom governance` command that sends this request.
     pub command: Option<String>,
-    /// Name of the caller.
+    /// Name of the member or user whose agent receives the request.
     pub caller: String,
     pub method: String,
     pub path: String,
     pub body: Option<Value>,
     status: u16,
-    /// `None` for an empty body.
+    /// Expected shape of the response body, or `None` if the body must be empty.
     shape: Option<Value>,
 }
 
-/// Exchanges, and all commands of `az cleanroom governance` in their order.
+/// The recorded exchanges, and every `az cleanroom governance` command in file order.
 pub struct Recorded {
     pub exchanges: Vec<Exchange>,
     pub commands: Vec<String>,
 }
 
-/// Reads the recorded exchanges.
+/// Loads the recorded exchanges from `tests/data/agent-api.txt`.
 pub fn recorded() -> Result<Recorded> {
     let text = std::fs::read_to_string(repository().join("tests/data/agent-api.txt"))?;
     let mut lines = text.lines().filter(|line| !line.starts_with('#'));
@@ -85,7 +85,7 @@ fn exchange(request: &str, answer: &str, command: Option<String>) -> Result<Exch
 }
 
 impl Exchange {
-    /// Compares an answer with the expected one, and adds new names to `words`.
+    /// Compares a response with the expected status and shape, and stores newly captured variables in `words`.
     pub fn compare(&self, answer: &Answer, words: &mut Words) -> std::result::Result<(), String> {
         let text = String::from_utf8_lossy(&answer.body);
         if answer.status != self.status {
@@ -102,7 +102,7 @@ impl Exchange {
     }
 }
 
-/// Replaces names with the texts that they stand for.
+/// Replaces each `$name` string in a JSON value with that variable's value.
 pub fn fill(value: &Value, words: &Words) -> Value {
     let text = |text: &str| {
         text.strip_prefix('$')
@@ -122,7 +122,7 @@ pub fn fill(value: &Value, words: &Words) -> Value {
     }
 }
 
-/// Replaces names in the segments of a path.
+/// Replaces each `$name` segment in a path with that variable's value.
 pub fn fill_path(path: &str, words: &Words) -> String {
     let segment = |segment: &str| {
         let word = segment.strip_prefix('$').and_then(|name| words.get(name));
@@ -131,7 +131,7 @@ pub fn fill_path(path: &str, words: &Words) -> String {
     path.split('/').map(segment).collect::<Vec<_>>().join("/")
 }
 
-/// The place of a difference, and its description.
+/// A mismatch in a response body: its JSON path and a description.
 type Difference = (String, String);
 
 fn compare(shape: &Value, found: &Value, words: &mut Words) -> std::result::Result<(), Difference> {

@@ -1,4 +1,4 @@
-//! The agent of members and users, with the requests of the clients of cgs-client.
+//! Tests the agent for members and users with the requests that clients of Azure's cgs-client send.
 
 mod exchanges;
 
@@ -10,10 +10,10 @@ use exchanges::{Exchange, Words, fill, fill_path, recorded};
 use serde_json::json;
 use suites::{Agent, Member, Result, World, action, cgs_binary, repository, run};
 
-/// The agents of a consortium, by the name of their member or user.
+/// A consortium's agents, keyed by member or user name.
 struct Agents {
     agents: BTreeMap<&'static str, Agent>,
-    /// The providers of tokens, which end with them.
+    /// The mock token providers, held so that they run for as long as the agents do.
     _issuers: Vec<Near>,
 }
 
@@ -43,7 +43,7 @@ impl Agents {
     }
 }
 
-/// Returns the texts that the exchanges refer to.
+/// Returns the initial values of the variables that the recorded exchanges use.
 fn words(world: &World) -> Result<Words> {
     let members = ["ana", "ben", "cem"]
         .into_iter()
@@ -75,7 +75,7 @@ async fn the_agent_answers_as_cgs_client() -> Result<()> {
             .await?
             .expect_status(204)?;
     }
-    // A contract waits for members who are invited.
+    // Remove the invited member, because the vote on a contract would otherwise wait for it.
     world
         .pass(&[action("remove_member", &json!({"member_id": world.invited.id}))])
         .await?;
@@ -109,16 +109,16 @@ async fn the_agent_answers_as_cgs_client() -> Result<()> {
     Ok(())
 }
 
-/// A command in the table of `docs/reference/azure-cli.md`.
+/// A row of the command table in `docs/reference/azure-cli.md`.
 struct Row {
     command: String,
-    /// Routes of the agent: `GET /contracts/{id}`.
+    /// The agent routes that the command calls, such as `GET /contracts/{id}`.
     routes: Vec<String>,
-    /// Commands of cgs with the same purpose, without `cgs`.
+    /// The equivalent cgs commands, without the leading `cgs`.
     replacements: Vec<String>,
 }
 
-/// Returns the texts in backquotes.
+/// Returns the substrings of `text` that are enclosed in backticks.
 fn quoted(text: &str) -> Vec<String> {
     text.split('`').skip(1).step_by(2).map(str::to_owned).collect()
 }
@@ -149,7 +149,7 @@ fn table() -> Result<Vec<Row>> {
     Ok(rows.collect())
 }
 
-/// Returns whether a request is for a route.
+/// Returns whether the exchange's request matches the route template.
 fn is_for(exchange: &Exchange, route: &str) -> bool {
     let path = exchange
         .path

@@ -1,4 +1,4 @@
-//! The watch of an agent over its service: people who are told of it, and a service that was rolled back.
+//! Tests how the agent monitors its service: sending notifications and detecting a rollback.
 
 #[path = "../../../../apps/agent/src/watcher/mail_server.rs"]
 mod mail_server;
@@ -10,13 +10,13 @@ use suites::{Result, action, copy_directory};
 use super::{Stage, propose, refusal, text_of, until};
 use crate::sidecar::near::Near;
 
-/// Starts a mail server without TLS. Returns its port.
+/// Starts a mail server without TLS, and returns its port.
 async fn serve_mail(server: MailServer) -> Result<u16> {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     let port = listener.local_addr()?.port();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            // Clients that leave early are ignored.
+            // Ignore errors from clients that disconnect early.
             let _ = server.speak(stream, false, true).await;
         }
     });
@@ -68,7 +68,7 @@ async fn people_are_told_once_what_awaits_the_member() -> Result<()> {
         text.starts_with("1 new item awaits") && text.contains("; respond by "),
         "{text}"
     );
-    // The mail for a colleague who has left keeps nothing from the others.
+    // A failed delivery to a former colleague must not block the email to the other recipients.
     let mails = post.state().mails.clone();
     let [mail] = mails.as_slice() else {
         return Err(format!("not one mail: {mails:?}").into());
@@ -82,7 +82,7 @@ async fn people_are_told_once_what_awaits_the_member() -> Result<()> {
     let page = text_of(&agent.ask("GET", "/ui", None)?.expect_status(200)?);
     assert!(page.contains("respond by <time"), "{page}");
 
-    // The draft of another member is news, which no signature awaits.
+    // Another member's draft is reported as news, because there is nothing to sign yet.
     let [first, second] = [&stage.consortium.members[0], &stage.consortium.members[1]];
     let draft = json!({"data": "1. Purpose", "terms": {"parties": [first.id, second.id]}});
     let author = stage.node.api(Some(second))?;
@@ -98,12 +98,13 @@ async fn people_are_told_once_what_awaits_the_member() -> Result<()> {
     drop(agent);
     let agent = stage.agent(&arguments, &[])?;
     let metrics = || Ok::<_, suites::Failure>(text_of(&agent.ask("GET", "/metrics", None)?));
-    // The address that does not exist is tried again: by then the others were not.
+    // The restarted agent retries the nonexistent email address. Once that has failed, any duplicate notification to
+    // the other recipients would already have been sent.
     until("a check", || {
         Ok(metrics()?.contains("cgs_agent_mails_total{outcome=\"failed\"} 1"))
     })
     .await?;
-    // The mail with the news has waited for the pause, which begins anew.
+    // The email with the news was held back by the minimum interval between emails, which the restart resets.
     until("a second mail", || Ok(post.state().mails.len() == 2)).await?;
     assert_eq!((webhook.asked().len(), post.state().mails.len()), (2, 2));
     assert!(metrics()?.contains("cgs_agent_service_up 1"), "{}", metrics()?);

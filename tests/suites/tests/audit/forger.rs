@@ -1,4 +1,4 @@
-//! Forgery of ledgers, with or without the keys of the service.
+//! Forges ledgers, with or without the service's signing keys.
 
 use std::path::Path;
 
@@ -14,14 +14,14 @@ use suites::{Node, Result};
 const SIGNATURES: &str = "public:ccf.internal.signatures";
 const TREE: &str = "public:ccf.internal.tree";
 
-/// The signing keys of the ledger.
+/// The service and node keys that sign the ledger.
 pub struct Keys {
     service: SigningKey,
     node: SigningKey,
 }
 
 impl Keys {
-    /// Reads the keys from the disk of an unprotected node.
+    /// Reads the keys from the disk of a node that runs without a TEE.
     pub fn steal(node: &Node) -> Result<Self> {
         let state = node.directory().join("ledger.state");
         let sealing: [u8; 32] = std::fs::read(state.join("sealing.key"))?.as_slice().try_into()?;
@@ -36,11 +36,13 @@ impl Keys {
     }
 }
 
-/// A modification of a transaction's tables and claims digest.
+/// A function that tampers with a transaction's tables and claims digest. It returns `None` if it does not apply to the
+/// transaction.
 pub type Forge<'a> = &'a dyn Fn(&mut Tables, &mut Option<[u8; 32]>) -> Option<()>;
 
-/// Rewrites the ledger with the first transaction that `forge` can modify, and recomputes every later Merkle root; with
-/// `keys`, also the signatures. Returns the seqno of the modified transaction.
+/// Copies a ledger, applying `forge` to the first transaction that it can modify and recomputing every later Merkle
+/// root. If `keys` is given, the signatures are recomputed too. Returns the sequence number of the modified
+/// transaction.
 pub fn rewrite(original: &Path, copy: &Path, keys: Option<&Keys>, forge: Forge<'_>) -> Result<u64> {
     let mut tree = Tree::new();
     let mut flushed = 0;
@@ -77,7 +79,7 @@ fn sign_again(entry: &Entry, tables: &mut Tables, tree: &Tree, flushed: u64, key
     let value = |tables: &Tables, table: &str| tables[table][UNIT_KEY.as_slice()].clone().unwrap_or_default();
     let mut signature = NodeSignature::from_json(&value(tables, SIGNATURES))?;
     let Some(keys) = keys else {
-        // Without keys, only the signature values remain unchanged.
+        // Without the keys, update the Merkle root and tree, and leave the signature values unchanged.
         signature.root = hex::encode(tree.root());
         put(tables, SIGNATURES, signature.to_json()?);
         put(tables, TREE, tree.serialise(flushed, entry.seqno)?);

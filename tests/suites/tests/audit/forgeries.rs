@@ -1,4 +1,4 @@
-//! Forgeries and their expected reports.
+//! Ledger forgeries, and the findings that the audit must report for each.
 
 use std::path::Path;
 
@@ -15,7 +15,8 @@ const EVENTS: &str = "public:events-trial";
 const INFO: &str = "public:ccf.gov.proposals_info";
 const RELEASES: &str = "public:cgs.releases";
 
-/// Name, modification, and subject of the first contradiction.
+/// Forgeries that the audit must detect at the forged transaction. Each entry is a name, the modification, and text
+/// that the first reported contradiction must contain.
 const AT_THE_PLACE: [(&str, Forge<'static>, &str); 7] = [
     ("a vote", &a_vote, "final_votes"),
     ("a ballot", &a_ballot, "ballots"),
@@ -30,7 +31,7 @@ const AT_THE_PLACE: [(&str, Forge<'static>, &str); 7] = [
     ("a release", &a_release, "key release record"),
 ];
 
-/// Makes each forgery without keys and with those of the service, and checks that the report locates it.
+/// Applies each forgery both with and without the service's keys, and checks that the audit report locates it.
 pub fn are_named(node: &Node, copies: &Path) -> Result<()> {
     let keys = Keys::steal(node)?;
     for (number, (name, forge, says)) in AT_THE_PLACE.iter().enumerate() {
@@ -45,7 +46,7 @@ pub fn are_named(node: &Node, copies: &Path) -> Result<()> {
             );
         }
     }
-    // Without a key, the next signature reveals a forged event.
+    // If an event is forged without the keys, the next ledger signature exposes it.
     let (seqno, first) = first_contradiction(node, &copies.join("event"), None, &an_event)?;
     assert!(
         first["what"]
@@ -60,7 +61,7 @@ pub fn are_named(node: &Node, copies: &Path) -> Result<()> {
             .is_some_and(|at| (seqno..seqno + 3).contains(&at)),
         "{first}"
     );
-    // A consistent forgery, signed by the service, is revealed by later member signatures.
+    // If a forgery is self-consistent and signed with the service's keys, later member signatures expose it.
     for (name, forge) in [("event", &an_event as Forge<'_>), ("release", &a_release_that_fits)] {
         let (seqno, first) = first_contradiction(node, &copies.join(format!("{name}-fits")), Some(&keys), forge)?;
         println!("{name} that fits, forged at {seqno}: {first}");
@@ -96,7 +97,7 @@ fn first_contradiction(node: &Node, copy: &Path, keys: Option<&Keys>, forge: For
     Ok((seqno, first))
 }
 
-/// Applies `change` to the first suitable JSON value of a table.
+/// Applies `change` to the first JSON value in `table` for which it returns `Some`.
 fn change(tables: &mut Tables, table: &str, change: impl Fn(&mut Value) -> Option<()>) -> Option<()> {
     tables.get_mut(table)?.values_mut().find_map(|value| {
         let mut record: Value = serde_json::from_slice(value.as_ref()?).ok()?;
@@ -123,7 +124,7 @@ fn a_ballot(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
     })
 }
 
-/// The digest of a member who confirmed it.
+/// Replaces the state digest that a member acknowledged.
 fn a_state_digest(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
     tables.get("public:ccf.gov.members.info")?;
     change(tables, ACKS, |record| {
@@ -132,7 +133,8 @@ fn a_state_digest(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
     })
 }
 
-/// A transaction in which a member only requested a digest, and which contains no member signature.
+/// Adds a constitution change to a transaction that only records a member's request for a state digest, and so contains
+/// no member signature.
 fn rules_beside_a_digest(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
     let record: Value = serde_json::from_slice(tables.get(ACKS)?.values().next()?.as_ref()?).ok()?;
     record.get("cose_sign1_req").is_none().then_some(())?;

@@ -1,5 +1,5 @@
-//! Audit report of a contract, for a genuine ledger and for forged ones, including forgeries with the keys of the
-//! service.
+//! Tests a contract's audit report on a genuine ledger and on forged ledgers, including forgeries signed with the
+//! service's keys.
 
 use std::path::Path;
 
@@ -13,10 +13,10 @@ mod room;
 
 use room::CleanRoom;
 
-/// A contract that attempts HTML injection into the report.
+/// Contract text that attempts to inject HTML into the report.
 const TEXT: &str = "Ada & Birch compute <b>sums</b>.\n<script>alert(1)</script>\n</pre><img src=x onerror=alert(2)>";
 
-/// Audits the contract `trial`; returns the output and the JSON report.
+/// Audits the contract `trial`, and returns the command's output and the JSON report.
 fn audit(ledger: &Path, certificate: &Path, file: &Path) -> Result<(Finished, Value)> {
     let name = file.display().to_string();
     let finished = audit_report(ledger, certificate, &["--contract", "trial", "--file", &name])?;
@@ -24,7 +24,7 @@ fn audit(ledger: &Path, certificate: &Path, file: &Path) -> Result<(Finished, Va
     Ok((finished, serde_json::from_slice(&report).unwrap_or_default()))
 }
 
-/// Accepts and executes a contract, and makes further decisions.
+/// Builds the history to audit: accepts and executes a contract, and passes several other proposals.
 async fn live(node: &mut Node, consortium: &Consortium, newcomer: &Member) -> Result<()> {
     consortium.bring_to_life(node).await?;
     let anybody = node.api(None)?;
@@ -99,7 +99,7 @@ async fn live(node: &mut Node, consortium: &Consortium, newcomer: &Member) -> Re
         .post("/app/contracts/trial/runtimeoptions/execution/enable")
         .await?
         .expect_status(200)?;
-    // Later member signatures cover the earlier state.
+    // Pass one more proposal, so that later member signatures cover the state written so far.
     consortium
         .pass(
             &anybody,
@@ -113,7 +113,7 @@ async fn live(node: &mut Node, consortium: &Consortium, newcomer: &Member) -> Re
     node.start().await
 }
 
-/// Adds a member without voting rights.
+/// Adds and activates an operator, which is a member without voting rights.
 async fn take_in(newcomer: &Member, consortium: &Consortium, anybody: &Api) -> Result<()> {
     let certificate = std::fs::read_to_string(&newcomer.certificate_file)?;
     let arguments = json!({"cert": certificate, "member_data": {"identifier": "eve", "isOperator": true}});
@@ -136,7 +136,7 @@ async fn the_audit_reports_a_contract_and_locates_forgeries() -> Result<()> {
     live(&mut node, &consortium, &newcomers[0]).await?;
     let ledger = node.ledger();
     let certificate = node.service_certificate();
-    // The audit also reads the ledger of a running node.
+    // The audit also works while the node is running.
     let (finished, report) = audit(&ledger, &certificate, &directory.join("report.json"))?;
     assert_eq!(finished.code, 0, "{finished:?}");
     node.kill()?;
@@ -216,7 +216,7 @@ fn tells(report: &Value, consortium: &Consortium) {
     }
 }
 
-/// Checks that contents written by parties are escaped, and the page loads no external resources.
+/// Checks that the HTML report escapes content written by the parties and loads no external resources.
 fn page_is_safe(ledger: &Path, certificate: &Path, file: &Path) -> Result<()> {
     let (finished, _) = audit(ledger, certificate, file)?;
     assert_eq!(finished.code, 0, "{finished:?}");

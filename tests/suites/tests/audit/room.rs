@@ -1,4 +1,4 @@
-//! A clean room with genuine evidence.
+//! A test clean room that presents real attestation evidence.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::RsaKey;
@@ -32,7 +32,7 @@ impl CleanRoom {
         })
     }
 
-    /// Returns the action that allows this clean room to access a contract.
+    /// Returns the proposal action that grants this clean room access to a contract.
     pub fn policy(&self, contract: &str) -> Value {
         let host_data = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20";
         let claims = json!({"x-ms-sevsnpvm-hostdata": [host_data]});
@@ -47,7 +47,7 @@ impl CleanRoom {
         json!({"platform": "snp-caci", "attestation": self.attestation, "encrypt": key})
     }
 
-    /// Sends a request of the clean room.
+    /// Sends a POST request with the clean room's evidence.
     pub async fn ask(&self, api: &Api, path: &str) -> Result<Answer> {
         api.send(
             reqwest::Method::POST,
@@ -69,14 +69,14 @@ impl CleanRoom {
         Ok(body)
     }
 
-    /// Grants access to a secret to clean rooms with these claims.
+    /// Delegates access to a secret to clean rooms that have the given claims.
     pub async fn let_in(&self, api: &Api, contract: &str, secret: &str, claims: &Value) -> Result<Answer> {
         let path = format!("/app/contracts/{contract}/cleanroompolicy/delegates/secrets/{secret}");
         api.put(&path, &self.signs(&json!({"type": "add", "claims": claims}))?)
             .await
     }
 
-    /// Reports a signed event.
+    /// Signs an event and submits it to the service.
     pub async fn report(&self, api: &Api, contract: &str, data: &Value) -> Result<Answer> {
         let mut body = self.signs(data)?;
         body["timestamp"] = "1796000000000".into();

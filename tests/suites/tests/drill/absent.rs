@@ -1,11 +1,11 @@
-//! A member is away while the others recover the service (D46), or helps although it misses transactions (D57).
+//! Tests recovery when a member is absent (D46), or takes part even though transactions that it saw are missing (D57).
 
 use serde_json::{Value, json};
 use suites::{API_VERSION, Node, Result, action, recompute, wait_until_recovered};
 
 use crate::drill::lost::{CONTRACT, Lost, SECRET, lost};
 
-/// Has the first two of three members open the service.
+/// Recovers the service with only the first two of its three members.
 async fn recover_without_the_third(lost: &Lost, node: &Node) -> Result<()> {
     let consortium = lost.consortium();
     consortium.consent(node, &lost.identity).await?;
@@ -26,7 +26,7 @@ async fn d46_two_of_three_open_the_service_and_the_third_keeps_its_say() -> Resu
     recover_without_the_third(lost, &node).await?;
     let api = node.api(None)?;
 
-    // The contract names no parties, so it is also that of the third.
+    // The contract lists no parties, so the absent third member is also a party to it.
     let status = format!("/app/contracts/{CONTRACT}/runtimeoptions/execution/status");
     let reason = async || -> Result<Value> {
         let answer = lost.member(&node)?.post(&status).await?.expect_status(200)?.json()?;
@@ -42,7 +42,7 @@ async fn d46_two_of_three_open_the_service_and_the_third_keeps_its_say() -> Resu
         .json()?;
     assert_eq!(inbox["value"], json!([{"kind": "recovery", "id": third.id}]));
 
-    // The others decide nothing for all.
+    // The other two members cannot pass a proposal that needs all members.
     let option = json!({"option": "autoapprove-constitution-proposal", "status": "enabled"});
     let proposed = consortium
         .propose(&api, 0, &[action("set_cgs_runtime_options", &option)])
@@ -54,7 +54,7 @@ async fn d46_two_of_three_open_the_service_and_the_third_keeps_its_say() -> Resu
         assert_eq!(voted["proposalState"], "Open");
     }
 
-    // Its vote on a proposal that was made since the recovery shows that it is there.
+    // By voting on a proposal created after the recovery, the third member shows that it is back.
     let voted = consortium.accept(&api, 2, proposal).await?.json()?;
     assert_eq!(voted["proposalState"], "Accepted");
     assert_eq!(reason().await?, Value::Null);
@@ -62,7 +62,8 @@ async fn d46_two_of_three_open_the_service_and_the_third_keeps_its_say() -> Resu
     both_audits_accept(&node)
 }
 
-/// Signs the state digest as a member, under the field of a statement about a rollback. Returns the status of the response.
+/// Signs a statement about a rollback as `member`, with the state digest in the JSON field `field`. Returns the
+/// response status.
 async fn state(lost: &Lost, node: &Node, member: usize, field: &str) -> Result<u16> {
     let (api, member) = (node.api(None)?, &lost.consortium().members[member]);
     let path = |verb: &str| format!("/gov/members/state-digests/{}:{verb}?{API_VERSION}", member.id);
@@ -85,7 +86,7 @@ async fn d57_a_member_that_accepts_a_rollback_stays_unconfirmed_until_it_confirm
     // The absent member accepts the rollback later.
     assert_eq!(state(lost, &node, 2, "rollbackAccepted").await?, 204);
 
-    // Neither the recovery share, nor an acknowledgement, nor a ballot confirms anything.
+    // Submitting a recovery share, an acknowledgement or a ballot does not confirm the member's consents.
     let option = json!({"option": "autoapprove-constitution-proposal", "status": "enabled"});
     let actions = [action("set_cgs_runtime_options", &option)];
     let proposed = consortium.propose(&api, 0, &actions).await?.json()?;

@@ -1,4 +1,4 @@
-//! CCF's own tools, over two recoveries.
+//! Runs two consecutive recoveries using CCF's own tools.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,7 +11,7 @@ use suites::{
 
 use crate::drill::lost::{Lost, lost};
 
-/// The second recovery starts with a snapshot from before the first one, and needs the share of a single recovery owner.
+/// The second recovery starts from a snapshot taken before the first recovery, and needs only a recovery owner's share.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ccf_tools_recover_a_service_twice_and_verify_its_ledger() -> Result<()> {
     let lost = lost().await?;
@@ -47,7 +47,7 @@ async fn ccf_tools_recover_a_service_twice_and_verify_its_ledger() -> Result<()>
         json!(2)
     );
 
-    // Receipts of all three services lead to the certificate of the last one.
+    // Receipts from all three service identities must chain to the latest service certificate.
     let receipts = directory.join("receipts");
     std::fs::create_dir_all(&receipts)?;
     let oldest = lost.member(&second)?.post("/app/contracts/c").await?.json()?["version"].take();
@@ -72,7 +72,7 @@ async fn write(lost: &Lost, node: &Node, id: &str) -> Result<String> {
         .ok_or("an answer without its transaction id")?)
 }
 
-/// Runs CCF's script as a member does.
+/// Submits a member's recovery share with CCF's `submit_recovery_share.sh`.
 fn submit_with_script(node: &Node, member: &Member, share_key: &Path) -> Result<()> {
     let programs = python().parent().map(Path::to_path_buf).unwrap_or_default();
     let mut path = programs.clone().into_os_string();
@@ -97,7 +97,8 @@ fn submit_with_script(node: &Node, member: &Member, share_key: &Path) -> Result<
     Ok(())
 }
 
-/// Adds a fourth member, who can recover the service alone. Returns all members and the file of its key for shares.
+/// Adds a fourth member as a recovery owner, which can recover the service alone. Returns all members and the path of
+/// the key that decrypts the owner's share.
 async fn admit_owner(lost: &Lost, node: &Node) -> Result<(Consortium, PathBuf)> {
     let keys = KeyFolder::with_share_holders(&node.directory().join("owner"), 1)?;
     let owner = Member::create(keys.path(), "owner")?;

@@ -1,4 +1,4 @@
-//! Nodes that are killed with SIGKILL while they recover a service.
+//! Kills nodes with SIGKILL while they are recovering a service.
 
 use std::time::Duration;
 
@@ -6,12 +6,12 @@ use suites::{Dice, Node, Result};
 
 use crate::drill::lost::{Lost, lost};
 
-/// `CGS_KILLS` sets another number.
+/// Default number of kills. Set `CGS_KILLS` to override it.
 const KILLS: u64 = 6;
-/// Longest time from the begin of a step to the kill, in milliseconds.
+/// Maximum delay between the start of a recovery step and the kill, in milliseconds.
 const LATEST: u64 = 400;
 
-/// A step of a recovery, during which the node is killed.
+/// A recovery step during which the node can be killed.
 #[derive(Debug, Clone, Copy)]
 enum Step {
     Start,
@@ -41,7 +41,7 @@ async fn a_recovery_that_is_killed_at_random_moments_loses_nothing() -> Result<(
         let moment = dice.millis(0, LATEST);
         println!("kill {number}: {moment:?} after the begin of {step:?}");
         if has_finished(&mut node, step, moment).await? {
-            // From now on, only the restart of an open service could be killed.
+            // The recovery has finished, so further kills would only interrupt a normal restart. Start a new recovery.
             lost.check_all(&node).await?;
             finished += 1;
             node = lost.prepare("drill-kills", &lost.ledger())?;
@@ -56,8 +56,8 @@ async fn a_recovery_that_is_killed_at_random_moments_loses_nothing() -> Result<(
     Ok(())
 }
 
-/// Starts the node, takes the steps before `last`, and kills the node during that one. If an earlier kill was too late and
-/// the service is open already, returns true instead.
+/// Starts the node, performs the recovery steps before `last`, and kills the node during `last`. Returns `true` without
+/// killing the node if the service is already open, because a previous kill came too late.
 async fn has_finished(node: &mut Node, last: Step, moment: Duration) -> Result<bool> {
     let lost = lost().await?;
     if matches!(last, Step::Start) {

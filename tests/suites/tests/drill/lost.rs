@@ -1,4 +1,4 @@
-//! A service whose machine is lost: built once for all tests, which recover copies of it.
+//! A service whose machine has been lost. The fixture is built once, and each test recovers its own copy.
 
 use std::path::{Path, PathBuf};
 
@@ -10,36 +10,36 @@ use tokio::sync::OnceCell;
 
 use crate::sidecar::place::Sidecar;
 
-/// The contract of the clean room.
+/// ID of the contract that the clean room runs under.
 pub(crate) const CONTRACT: &str = "c";
-/// A contract that limits releases.
+/// ID of a contract that limits the number of key releases.
 const LIMITED: &str = "limited";
 const ISSUER: &str = "https://tokens.example/cgs";
 pub(crate) const SECRET: &str = "key of the data set";
-/// Small enough for several complete chunks.
+/// A chunk size small enough to produce several complete chunks.
 const CHUNK: &str = "60KB";
 
 static LOST: OnceCell<Lost> = OnceCell::const_new();
 
-/// The remains: copies of the ledger, and the files of its members and relying parties.
+/// The remains of a lost service: copies of its ledger, and the files held by its members and relying parties.
 pub(crate) struct Lost {
     directory: PathBuf,
     pub(crate) keys: KeyFolder,
-    /// The members and the clean room. The node does not run, and its directory is deleted.
+    /// The members and the clean room. The node is stopped and its directory has been deleted.
     pub(crate) world: World,
-    /// The service certificate.
+    /// The lost service's certificate.
     pub(crate) identity: String,
-    /// All that members could read.
+    /// The responses to all member reads, recorded before the service was lost.
     state: ReadableState,
     secret_id: String,
 }
 
-/// Returns the lost service.
+/// Returns the shared lost-service fixture, building it on first use.
 pub(crate) async fn lost() -> Result<&'static Lost> {
     LOST.get_or_try_init(Lost::create).await
 }
 
-/// Has the members agree on a contract that limits releases, with a secret.
+/// Has the members accept a contract that limits key releases, and stores a secret for it.
 async fn agree_on_limits(world: &World) -> Result<()> {
     let member = world.member()?;
     let path = format!("/app/contracts/{LIMITED}");
@@ -137,7 +137,7 @@ impl Lost {
         })
     }
 
-    /// Returns the directory that `cgs ledger backup` has written before the machine was lost.
+    /// Returns the directory that `cgs ledger backup` wrote before the machine was lost.
     pub(crate) fn backup(&self) -> PathBuf {
         self.directory.join("backup")
     }
@@ -147,17 +147,17 @@ impl Lost {
         self.backup().join("ledger")
     }
 
-    /// Returns the directory with a copy that lacks the last transactions.
+    /// Returns the directory with a ledger copy that lacks the last transactions.
     pub(crate) fn cut_ledger(&self) -> PathBuf {
         self.directory.join("cut")
     }
 
-    /// Returns the directory with the snapshots.
     pub(crate) fn snapshots(&self) -> PathBuf {
         self.backup().join("snapshots")
     }
 
-    /// Prepares a node under another host name and port, in an empty directory that has a copy of the ledger.
+    /// Prepares a recovering node with a different host name and port, in a new directory that contains only a copy of
+    /// `ledger`.
     pub(crate) fn prepare(&self, name: &str, ledger: &Path) -> Result<Node> {
         let settings = Settings {
             host: "localhost".to_owned(),
@@ -167,19 +167,19 @@ impl Lost {
         Node::recovering(&scratch(name)?, ledger, &self.identity, settings)
     }
 
-    /// As [`Self::prepare`], and starts the node.
+    /// Prepares a node as [`Self::prepare`] does, and starts it.
     pub(crate) async fn start(&self, name: &str, ledger: &Path) -> Result<Node> {
         let mut node = self.prepare(name, ledger)?;
         node.start().await?;
         Ok(node)
     }
 
-    /// Takes the steps of all members.
+    /// Performs every member's recovery steps on `node`.
     pub(crate) async fn recover(&self, node: &Node) -> Result<()> {
         self.world.consortium.recover(node, &self.keys, &self.identity).await
     }
 
-    /// Creates a client of the first member.
+    /// Creates an HTTP client that authenticates as the first member.
     pub(crate) fn member(&self, node: &Node) -> Result<Api> {
         node.api(Some(self.world.consortium.first()))
     }
@@ -188,15 +188,16 @@ impl Lost {
         &self.world.consortium
     }
 
-    /// Checks that everything is there, that clean rooms get the same secret, and that relying parties need not know of
-    /// the recovery.
+    /// Checks that all data was recovered, that clean rooms receive the same secret, and that relying parties are
+    /// unaffected by the recovery.
     pub(crate) async fn check_all(&self, node: &Node) -> Result<()> {
         self.check_all_except(node, &[]).await
     }
 
-    /// As [`Self::check_all`], except for requests whose responses have changed since.
+    /// Like [`Self::check_all`], but skips the requests in `changed`, whose responses are expected to differ.
     pub(crate) async fn check_all_except(&self, node: &Node, changed: &[&str]) -> Result<()> {
-        // Its releases wait for the members after each recovery.
+        // The limited contract's status changes, because its key releases wait for the members' confirmation after each
+        // recovery.
         let limited = format!("POST /app/contracts/{LIMITED}/runtimeoptions/execution/status");
         let changed = [changed, &[&limited]].concat();
         let differences = self.state.differences(&self.member(node)?, &changed).await?;
@@ -218,7 +219,8 @@ impl Lost {
         room.unwrap(&answer.expect_status(200)?)
     }
 
-    /// Requests the secret of the contract with limits; returns it, or the code of the refusal.
+    /// Requests the secret of the contract that limits key releases. Returns the secret, or the error code if the
+    /// request is rejected.
     pub(crate) async fn limited_secret(&self, node: &Node) -> Result<String> {
         let path = format!("/app/contracts/{LIMITED}/secrets/{}", self.secret_id);
         let answer = node.api(None)?.post_json(&path, &self.world.room.request()).await?;
@@ -228,7 +230,7 @@ impl Lost {
         Ok(answer.json()?["error"]["code"].as_str().unwrap_or_default().to_owned())
     }
 
-    /// Requests a token, and verifies it with the keys that the issuer published before.
+    /// Requests a token, and verifies it with the keys that the issuer published before the recovery.
     async fn check_token(&self, node: &Node) -> Result<()> {
         let now = std::time::SystemTime::now()
             .duration_since(std::time::UNIX_EPOCH)?
@@ -255,8 +257,8 @@ impl Lost {
         suites::run(&mut command)?.succeeded("id_token.py").map(drop)
     }
 
-    /// Starts the next sidecar of the clean room, whose settings are the old ones except for the address of the service,
-    /// and requests the secret.
+    /// Starts a new sidecar with the previous settings, changing only the service URL, and checks that it receives the
+    /// secret.
     pub(crate) fn check_sidecar(&self, node: &Node) -> Result<()> {
         let certificate = node.directory().join("sidecar_service_cert.pem");
         std::fs::write(&certificate, &self.identity)?;
@@ -271,7 +273,7 @@ impl Lost {
         Ok(())
     }
 
-    /// Copies the profile directory of each member to a new place.
+    /// Copies each member's profile directory into `directory`, and returns the new paths.
     pub(crate) fn profiles(&self, directory: &Path) -> Result<Vec<PathBuf>> {
         let copy = |name: &str| {
             let copy = directory.join("profiles").join(name);

@@ -1,4 +1,4 @@
-//! The drill: the machine is lost, and another one takes over from a backup.
+//! End-to-end disaster recovery: the machine is lost, and another machine takes over from a backup.
 
 use std::path::{Path, PathBuf};
 
@@ -7,7 +7,7 @@ use suites::{Finished, Node, Result, Settings, audit_report, cgs, recompute, scr
 
 use crate::drill::lost::{Lost, SECRET, lost};
 
-/// Members type the new address once, and go on.
+/// Each member enters the new service URL once, and then continues to work as before.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_recover_a_service_with_their_command_lines() -> Result<()> {
     let lost = lost().await?;
@@ -62,7 +62,8 @@ async fn members_recover_a_service_with_their_command_lines() -> Result<()> {
     node.verify_ledger()?.succeeded("cgs ledger verify").map(drop)
 }
 
-/// What was released after the last backup is not counted, so limits wait for the signature of each party.
+/// Confirms the recovery as each member. Key releases after the last backup are not counted, so a contract with limits
+/// releases nothing until every party has signed.
 async fn confirm(lost: &Lost, node: &Node, profiles: &[PathBuf]) -> Result<()> {
     assert_eq!(lost.limited_secret(node).await?, "RecoveryNotConfirmed");
     for profiles in profiles {
@@ -76,7 +77,7 @@ async fn confirm(lost: &Lost, node: &Node, profiles: &[PathBuf]) -> Result<()> {
     finished.succeeded("cgs audit report").map(drop)
 }
 
-/// Lets `cgs service recover` write the configuration of a node under another host name and port.
+/// Runs `cgs service recover` to write the configuration for a node with a different host name and port.
 fn prepare(profiles: &Path, backup: &Path, directory: &Path) -> Result<Node> {
     let settings = Settings {
         host: "localhost".to_owned(),
@@ -89,13 +90,13 @@ fn prepare(profiles: &Path, backup: &Path, directory: &Path) -> Result<Node> {
     cgs(profiles, &arguments)?.succeeded("cgs service recover")?;
     let file = directory.join("node.json");
     let mut config: Value = serde_json::from_slice(&std::fs::read(&file)?)?;
-    // The usual port may be taken by another test.
+    // The default admin port may be in use by another test.
     config["admin"] = json!({"bind_address": "127.0.0.1:0"});
     std::fs::write(&file, config.to_string())?;
     Ok(Node::prepared(directory, settings))
 }
 
-/// Runs the same command for each member at the same time, since some wait for the others.
+/// Runs the same command for all members concurrently, because some commands wait for the other members.
 fn at_once(profiles: &[PathBuf], arguments: &[&str]) -> Vec<Result<Finished>> {
     std::thread::scope(|scope| {
         let running: Vec<_> = profiles
@@ -109,7 +110,7 @@ fn at_once(profiles: &[PathBuf], arguments: &[&str]) -> Vec<Result<Finished>> {
     })
 }
 
-/// A node that is restarted with the configuration of the recovery continues the recovered service.
+/// A node that restarts with its recovery configuration continues the recovered service.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_recovered_service_restarts_and_accepts_writes() -> Result<()> {
     let lost = lost().await?;

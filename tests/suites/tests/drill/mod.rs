@@ -1,4 +1,4 @@
-//! Recovery of a service whose machine is lost.
+//! Disaster recovery tests for a service whose machine has been lost.
 
 mod absent;
 mod ccf_tools;

@@ -1,16 +1,17 @@
-//! Services on SEV-SNP, with a simulated processor. Keys are in memory only, so every restart is a recovery.
+//! Recovery tests for services on a simulated SEV-SNP CPU. Keys exist only in memory, so every restart requires a
+//! recovery.
 
 use serde_json::json;
 use suites::{Api, Consortium, KeyFolder, Node, Processor, Result, Settings, cgs, scratch};
 use tokio::task::JoinSet;
 
 const WRITERS: usize = 8;
-/// Answers before the kill.
+/// Number of acknowledged writes before the node is killed.
 const WRITES: usize = 60;
-/// The earlier service certificate, beside the new one.
+/// File name of the previous service certificate, which is stored next to the new certificate.
 const EARLIER: &str = "previous_service_cert.pem";
 
-/// The machine reboots under load. Its disk is there, and nobody can unseal the keys on it.
+/// The machine reboots under load. Its disk survives, but the keys on the disk can no longer be unsealed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_protected_node_that_lost_its_memory_is_recovered_from_its_disk() -> Result<()> {
     let directory = scratch("drill-protected")?;
@@ -61,8 +62,8 @@ async fn a_protected_node_that_lost_its_memory_is_recovered_from_its_disk() -> R
     Ok(())
 }
 
-/// Writes contracts on several connections, and kills the node between two answers. Returns the id and version of each
-/// contract that was answered.
+/// Writes contracts over several connections, and kills the node while writes are in flight. Returns the ID and version
+/// of each acknowledged contract.
 async fn write_until_killed(node: &mut Node, consortium: &Consortium) -> Result<Vec<(String, String)>> {
     let (sender, mut answers) = tokio::sync::mpsc::unbounded_channel();
     let mut writers = JoinSet::new();

@@ -1,4 +1,4 @@
-//! Ledgers and shares from which nothing is recovered.
+//! Tests that recovery rejects invalid ledgers and recovery shares.
 
 use std::path::Path;
 
@@ -8,15 +8,15 @@ use suites::{Consortium, Finished, KeyFolder, Node, Result, Settings, cgs, forge
 
 use crate::drill::lost::lost;
 
-/// Exit code for a service that does not continue its previously observed state.
+/// Exit code when the service's history does not extend the state that the client previously saw.
 const FORKED: i32 = 11;
 
-/// A member is asked to give the recovery share.
+/// Runs `cgs member recover` to submit a member's recovery share.
 fn help_to_recover(profiles: &Path, node: &Node) -> Result<Finished> {
     cgs(profiles, &["member", "recover", "--no-wait", "--url", &node.url()])
 }
 
-/// The ledger is genuine, but its keeper left out the last transactions. Only the members can know.
+/// The ledger is genuine, but whoever stored it removed the last transactions. Only the members can detect this.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn command_lines_refuse_a_ledger_that_was_cut_back() -> Result<()> {
     let lost = lost().await?;
@@ -74,7 +74,8 @@ fn changes_members(entry: &Entry) -> bool {
             .is_ok_and(|tables| tables.contains_key(MEMBERS) && tables.len() > 1)
 }
 
-/// The configuration names the earlier service, and without it the members' command lines notice.
+/// The node's configuration identifies the previous service. Without that check, the members' clients still detect the
+/// wrong ledger.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_ledger_of_another_service_is_refused() -> Result<()> {
     let lost = lost().await?;
@@ -135,7 +136,7 @@ async fn too_few_shares_open_nothing_and_a_wrong_one_names_its_member() -> Resul
         (&json!(1), &json!(2)),
         "{first}"
     );
-    // The share of another member.
+    // Submit a share that belongs to another member.
     let wrong = consortium
         .submit_share(&api, 1, &shares[0])
         .await?
@@ -150,7 +151,7 @@ async fn too_few_shares_open_nothing_and_a_wrong_one_names_its_member() -> Resul
     assert_eq!(node.status().await?, "WaitingForRecoveryShares");
     assert_eq!(lost.member(&node)?.get("/app/contracts").await?.status, 404);
 
-    // The share that was accepted before still counts.
+    // The previously accepted share still counts towards the threshold.
     let last = consortium
         .submit_share(&api, 1, &shares[1])
         .await?

@@ -1,4 +1,4 @@
-//! Rehearsals of a recovery: what they foretell is what a recovery finds.
+//! Tests that a recovery drill predicts the outcome of a real recovery.
 
 use std::{
     collections::BTreeMap,
@@ -11,13 +11,13 @@ use suites::{Dice, Result, cgs, copy_directory, scratch};
 
 use crate::drill::lost::lost;
 
-/// `CGS_REHEARSALS` sets another number.
+/// Default number of recovery drills. Set `CGS_REHEARSALS` to override it.
 const REHEARSALS: u64 = 3;
 
-/// Exit code if too few members have rehearsed, as here.
+/// Exit code when too few members have completed a recovery drill, which is the case in this test.
 const NOT_AS_EXPECTED: i32 = 13;
 
-/// Cuts the ledger at a random byte, as if the last copy had been interrupted there.
+/// Truncates the ledger at a random byte, as if the last backup had been interrupted there.
 fn cut(ledger: &Path, dice: &mut Dice) -> Result<()> {
     let mut files: Vec<(u64, PathBuf)> = Vec::new();
     for file in fs::read_dir(ledger)? {
@@ -30,7 +30,7 @@ fn cut(ledger: &Path, dice: &mut Dice) -> Result<()> {
     }
     files.sort();
     let total = files.len() as u64;
-    // The first files have the founding, without which nothing is recovered.
+    // Keep the first chunk, because recovery needs the transactions that created the service.
     let last = usize::try_from(1 + dice.below(total - 1))?;
     for (_, later) in files.iter().skip(last + 1) {
         fs::remove_file(later)?;
@@ -39,13 +39,13 @@ fn cut(ledger: &Path, dice: &mut Dice) -> Result<()> {
     let mut bytes = fs::read(file)?;
     let length = 8 + dice.below(bytes.len() as u64 - 8);
     bytes.truncate(usize::try_from(length)?);
-    // A file that is still written has no table of its entries.
+    // Mark the chunk as incomplete: a chunk that is still being written has no table of entry positions.
     bytes.iter_mut().take(8).for_each(|byte| *byte = 0);
     fs::remove_file(file)?;
     Ok(fs::write(ledger.join(format!("ledger_{start}")), bytes)?)
 }
 
-/// Returns the content of all files in a directory.
+/// Returns the contents of every file in a directory, keyed by path.
 fn contents(directory: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
     let mut contents = BTreeMap::new();
     for file in fs::read_dir(directory)? {

@@ -1,19 +1,21 @@
-//! Services that an earlier release has stored.
+//! Tests with service data that older software versions wrote.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use suites::{Consortium, KeyFolder, Node, ReadableState, Result, Settings, repository, run, scratch};
 
-/// Responses that a recovery changes: its own proposal replaces decided ones, and the node is another one.
+/// Requests whose responses a recovery changes. The recovery proposal replaces the decided proposals, and the service
+/// runs on a different node.
 const CHANGED: [&str; 2] = ["GET /gov/members/proposals", "GET /gov/service/join-policy"];
 
-/// Returns the archive with the directory of a node of the first release, from `CGS_RELEASED` or next to the repository.
+/// Returns the path of the archived node directory from the first software version. The path comes from `CGS_RELEASED`,
+/// and defaults to a location next to the repository.
 fn first_release() -> PathBuf {
     std::env::var_os("CGS_RELEASED").map_or_else(|| stored_by("3f34a2b"), PathBuf::from)
 }
 
-/// Returns the archive next to the repository with the directory of a node of a release.
+/// Returns the path, next to the repository, of the archived node directory from the given software version.
 fn stored_by(release: &str) -> PathBuf {
     repository().join(format!("../shared/testdata/compat/{release}.tar.xz"))
 }
@@ -25,7 +27,7 @@ fn unpack(archive: &Path, name: &str) -> Result<PathBuf> {
     Ok(directory.join("net"))
 }
 
-/// All directories are there, as after an upgrade of the program.
+/// All of the node's directories are intact, as they are after a software upgrade.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs ../shared/testdata/compat, unexpired sample certificates"]
 async fn services_of_earlier_releases_start_from_their_disks() -> Result<()> {

@@ -1,4 +1,4 @@
-//! A service whose members must confirm each restart, and yesterday's copy of its disk.
+//! Tests a rollback to a stale disk copy when members must confirm each restart of the service.
 
 use serde_json::Value;
 use suites::{API_VERSION, Api, CleanRoom, Member, audit_report, recompute};
@@ -7,8 +7,8 @@ use super::*;
 
 const SECRET: &str = "/app/contracts/c/secrets/data";
 
-/// Confirms a restart as a member whose client saw the transaction `seen`, as its tools do: only if the service still has the
-/// receipt. Returns whether it signed.
+/// Confirms a restart as a member whose client has pinned the transaction `seen`. Like the real client, signs only if
+/// the service still has that receipt. Returns whether the member signed.
 async fn confirm(api: &Api, member: &Member, seen: &(String, Value)) -> Result<bool> {
     let shown = api.get(&format!("/node/service/resume?seen={}", seen.0)).await?;
     if shown.status == 404 || shown.json()?["seen"]["receipt"]["leaf_components"] != seen.1 {
@@ -25,7 +25,7 @@ async fn sign(api: &Api, member: &Member, statement: &Value) -> Result<()> {
     api.post_signed(&path, request).await?.expect_status(200).map(drop)
 }
 
-/// Returns a transaction and the leaf of its receipt, which a client keeps as its pin.
+/// Returns a transaction ID and its receipt's leaf, which together form a client's pinned receipt.
 async fn pin(api: &Api, transaction: Option<String>) -> Result<(String, Value)> {
     let id = transaction.ok_or("the answer names no transaction")?;
     let receipt = api
@@ -36,7 +36,7 @@ async fn pin(api: &Api, transaction: Option<String>) -> Result<(String, Value)> 
     Ok((id, receipt["leaf_components"].clone()))
 }
 
-/// Returns the secret, or the code of the refusal.
+/// Requests a secret as the clean room. Returns the secret, or the error code if the request is rejected.
 async fn ask(api: &Api, room: &CleanRoom, secret: &str) -> Result<String> {
     let answer = api
         .post_json(&format!("/app/contracts/c/secrets/{secret}"), &room.request())
@@ -47,7 +47,7 @@ async fn ask(api: &Api, room: &CleanRoom, secret: &str) -> Result<String> {
     Ok(answer.json()?["error"]["code"].as_str().unwrap_or_default().to_owned())
 }
 
-/// Today a member withdrew its consent. The host puts yesterday's disk back, where the consent still stands.
+/// A member withdraws its consent, and the host then restores an older disk on which the consent is still in force.
 #[tokio::test]
 async fn d31_a_rewound_service_gives_clean_rooms_nothing() -> Result<()> {
     let directory = scratch("witnessed")?;
@@ -78,7 +78,7 @@ async fn d31_a_rewound_service_gives_clean_rooms_nothing() -> Result<()> {
     today.kill()?;
     copy_directory(today.directory(), &directory.join("yesterday"))?;
 
-    // The genuine service restarts, and its members confirm it.
+    // The genuine service restarts, and its members confirm the restart.
     today.start().await?;
     let anybody = today.api(None)?;
     assert_eq!(ask(&anybody, &room, &secret).await?, "ServiceResuming");
@@ -92,7 +92,8 @@ async fn d31_a_rewound_service_gives_clean_rooms_nothing() -> Result<()> {
     today.stop().await?;
     recomputed(&today)?;
 
-    // Two members have seen nothing of today and confirm the copy; the one who withdrew does not.
+    // Two members saw none of the lost transactions, so they confirm the stale copy. The member that withdrew consent
+    // refuses.
     let mut yesterday = Node::prepare(&directory.join("yesterday"), keys.path(), today.settings().clone())?;
     yesterday.start().await?;
     let anybody = yesterday.api(None)?;
@@ -104,14 +105,14 @@ async fn d31_a_rewound_service_gives_clean_rooms_nothing() -> Result<()> {
     assert_eq!(ask(&anybody, &room, &secret).await?, "ServiceResuming");
     let status = "/app/contracts/c/runtimeoptions/execution/status";
     anybody.post_json(status, &room.request()).await?.expect_status(503)?;
-    // Another restart does not help, and needs all signatures again.
+    // Restarting again does not bypass the check, and all members must sign again.
     yesterday.kill()?;
     yesterday.start().await?;
     assert_eq!(ask(&anybody, &room, &secret).await?, "ServiceResuming");
     let state = anybody.get("/node/service/resume").await?.expect_status(200)?.json()?;
     assert_eq!(state["resume"]["awaited"].as_array().map(Vec::len), Some(3), "{state}");
 
-    // Nothing but the missing signature protects the secret: had the member signed, it would be given.
+    // Only the missing signature protects the secret. Once every member has signed, the secret is released.
     for member in &consortium.members {
         sign(&anybody, member, &state["resume"]["statement"]).await?;
     }
@@ -119,7 +120,7 @@ async fn d31_a_rewound_service_gives_clean_rooms_nothing() -> Result<()> {
     Ok(())
 }
 
-/// Both audits agree with the ledger of a restarted and confirmed service.
+/// Checks that both audit implementations accept the ledger of a service whose restart was confirmed.
 fn recomputed(node: &Node) -> Result<()> {
     recompute(&node.ledger(), &["--ids"])?.succeeded("recompute.mjs")?;
     let file = node.directory().join("report.json");

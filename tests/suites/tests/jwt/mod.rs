@@ -1,4 +1,4 @@
-//! Token issuers: trust by vote, key refresh, and access with tokens.
+//! Tests for token issuers: trusting an issuer by vote, refreshing its keys, and authenticating with its tokens.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,7 @@ use suites::{
     API_VERSION, Api, Consortium, Group, Idp, KeyFolder, Manner, Node, Result, Settings, TokenKey, action, scratch,
 };
 
-/// Longer than any key refresh.
+/// A timeout longer than any key refresh takes.
 const SOON: Duration = Duration::from_secs(60);
 const TENANT: &str = "t1";
 
@@ -20,7 +20,7 @@ struct World {
 }
 
 impl World {
-    /// Opens a service with this refresh interval.
+    /// Starts and opens a service with the given JWT key refresh interval.
     async fn start(name: &str, interval: &str) -> Result<Self> {
         let directory = scratch(name)?;
         let keys = KeyFolder::generate(&directory.join("keys"))?;
@@ -45,7 +45,7 @@ impl World {
         self.consortium.pass(&self.api, actions).await.map(|_| ())
     }
 
-    /// Votes to trust the issuer with these certificates.
+    /// Votes to trust the mock issuer, with `authority` as the CA bundle for fetching its keys.
     async fn trust(&self, authority: &str) -> Result<()> {
         let bundle = json!({"name": "idp", "cert_bundle": authority});
         let issuer = json!({"issuer": self.idp.issuer, "auto_refresh": true, "ca_cert_bundle_name": "idp"});
@@ -57,7 +57,7 @@ impl World {
         self.api.get(path).await?.expect_status(200)?.json()
     }
 
-    /// Returns the numbers of successful and failed refreshes.
+    /// Returns the number of successful and failed key refreshes.
     async fn counts(&self) -> Result<(u64, u64)> {
         let counts = self.get("/node/jwt_keys/refresh/metrics").await?;
         let number = |name: &str| counts[name].as_u64().ok_or_else(|| format!("{name} in {counts}"));
@@ -65,7 +65,7 @@ impl World {
         Ok((number("successes")?, number("failures")?))
     }
 
-    /// Waits until the numbers satisfy a condition.
+    /// Waits until the (successful, failed) key refresh counts satisfy `enough`.
     async fn wait_for_counts(&self, what: &str, enough: impl Fn((u64, u64)) -> bool) -> Result<(u64, u64)> {
         let asked = Instant::now();
         loop {
@@ -80,27 +80,27 @@ impl World {
         }
     }
 
-    /// Waits for a successful refresh that starts from now on.
+    /// Waits for a successful key refresh that started after this call.
     async fn wait_for_refresh(&self) -> Result<()> {
         let (before, _) = self.counts().await?;
-        // A refresh may already be in progress.
+        // Wait for two successes, because a refresh may already be in progress.
         self.wait_for_counts("a refresh", |(successes, _)| successes >= before + 2)
             .await
             .map(|_| ())
     }
 
-    /// Returns the ids of all keys.
+    /// Returns the IDs of all issuer keys that the service has stored.
     async fn key_ids(&self) -> Result<Vec<String>> {
         let shown = self.get(&format!("/gov/service/jwk?{API_VERSION}")).await?;
         Ok(shown["keys"].as_object().ok_or("keys")?.keys().cloned().collect())
     }
 
-    /// Reads contracts with a token.
+    /// Lists contracts, authenticating with `token`.
     async fn ask(&self, token: &str) -> Result<Told> {
         self.ask_at(&self.node, token).await
     }
 
-    /// Reads contracts with a token at any node.
+    /// Lists contracts on the given node, authenticating with `token`.
     async fn ask_at(&self, node: &Node, token: &str) -> Result<Told> {
         let trusted = Certificate::from_pem(&std::fs::read(self.node.service_certificate())?)?;
         let client = Client::builder().tls_certs_only([trusted]).build()?;
@@ -118,7 +118,7 @@ impl World {
         })
     }
 
-    /// Returns the reason why a token is rejected.
+    /// Asserts that the service rejects `token`, and returns the reason.
     async fn refusal(&self, token: &str) -> Result<String> {
         let told = self.ask(token).await?;
         assert_eq!(told.status, 401, "{}", told.body);
@@ -236,7 +236,7 @@ async fn rotation_replaces_keys_and_removal_ends_the_fetching() -> Result<()> {
     assert_eq!(world.key_ids().await?, [""; 0]);
     let gone = world.refusal(&two.token("two", &issuer, &claims())?).await?;
     assert_eq!(gone, "JWT signing key not found for kid two");
-    // A refresh may have been in progress; after it, there must be no more.
+    // Allow any refresh in progress to finish. No further refresh may start after that.
     tokio::time::sleep(Duration::from_millis(500)).await;
     let asked = world.idp.requests();
     let counts = world.counts().await?;
@@ -310,7 +310,7 @@ async fn an_issuer_that_misbehaves_keeps_the_keys_that_it_had() -> Result<()> {
         (Manner::Throttles, "status 429 Too Many Requests"),
         (Manner::Slow, "no complete response within 5s"),
     ] {
-        // The last attempt has just ended, so the next one is about a second away.
+        // A refresh attempt has just finished, so the next attempt is about a second away.
         world.idp.publish("two", &two);
         world.idp.behave(manner);
         let (_, before) = world.counts().await?;

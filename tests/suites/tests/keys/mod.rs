@@ -1,4 +1,4 @@
-//! Members whose key stays in a token or a vault, or is in a file with a passphrase.
+//! Tests for members whose signing key is in a PKCS #11 token, a key vault or a passphrase-protected file.
 
 #[path = "../../../../crates/signer/tests/common/mod.rs"]
 mod common;
@@ -11,12 +11,12 @@ use std::process::Command;
 use serde_json::{Value, json};
 use suites::{Consortium, Finished, Node, Result, action, cgs_binary, open_service, run};
 
-/// A service of three members, and one more, whose key the tests are about.
+/// A three-member service, plus a fourth member whose key is under test.
 struct Stage {
     directory: PathBuf,
     node: Node,
     consortium: Consortium,
-    /// Environment of the member's commands.
+    /// Environment variables for the member's commands.
     environment: Vec<(&'static str, String)>,
 }
 
@@ -31,7 +31,7 @@ impl Stage {
         })
     }
 
-    /// Gives all later commands this passphrase.
+    /// Sets the passphrase that all subsequent commands use.
     fn set_passphrase(&mut self, text: &str) -> Result<()> {
         std::fs::write(self.directory.join("passphrase"), text)?;
         self.environment = vec![("CGS_PASSPHRASE_FILE", self.path("passphrase"))];
@@ -42,7 +42,7 @@ impl Stage {
         self.directory.join(name).display().to_string()
     }
 
-    /// Runs a command of the member.
+    /// Runs a `cgs` command as the member, without checking its exit code.
     fn ask(&self, arguments: &[&str]) -> Result<Finished> {
         let mut command = Command::new(cgs_binary());
         command
@@ -62,7 +62,7 @@ impl Stage {
         )?)
     }
 
-    /// Runs a command that must fail with this text, and returns its whole output.
+    /// Runs a command that must fail with `text` in its error message, and returns the complete output.
     fn refuse(&self, arguments: &[&str], text: &str) -> Result<String> {
         let finished = self.ask(arguments)?;
         assert!(
@@ -84,8 +84,8 @@ impl Stage {
         )
     }
 
-    /// Adds the member with the certificate `ada_cert.pem`, by the votes of the others, and logs it in. It gets a recovery share if it
-    /// has a key for one.
+    /// Has the other members vote to add the member whose certificate is `ada_cert.pem`, then logs it in. The new
+    /// member receives a recovery share if it has an encryption key.
     async fn admit(&self, key: &str) -> Result<()> {
         let certificate = std::fs::read_to_string(self.directory.join("ada_cert.pem"))?;
         let mut member = json!({"cert": certificate, "member_data": {"identifier": "ada"}});
@@ -96,13 +96,13 @@ impl Stage {
             .pass(&self.node.api(None)?, &[action("set_member", &member)])
             .await?;
         self.log_in("ada", &["--member-cert", "ada_cert.pem", "--member-key", key])?;
-        // Nothing proves the program of a virtual node.
+        // A node on the virtual platform cannot attest its software, so verification fails.
         assert_eq!(self.ask(&["service", "verify"])?.code, 12);
         self.run(&["member", "activate"])?;
         Ok(())
     }
 
-    /// Proposes and votes as the member, whose vote is necessary: every member must agree.
+    /// Proposes and votes as the member under test. Its vote is required because the proposals need unanimous approval.
     async fn take_part(&self) -> Result<()> {
         let api = self.node.api(None)?;
         let proposed = self.json(&["signing", "enable", "--vote"])?;
@@ -132,7 +132,7 @@ impl Stage {
     }
 }
 
-/// Returns whether a file below a directory contains a private key in the clear.
+/// Returns whether any file under `directory` contains an unencrypted private key.
 fn has_plain_key(directory: &Path) -> Result<bool> {
     for entry in std::fs::read_dir(directory)? {
         let path = entry?.path();
@@ -162,7 +162,7 @@ async fn an_encrypted_key_file_is_useless_without_its_passphrase() -> Result<()>
     stage.refuse(&["proposal", "list"], "wrong passphrase")?;
     stage.environment.clear();
     stage.refuse(&["proposal", "list"], "protected by a passphrase")?;
-    // Neither do other programs open the files.
+    // Other programs cannot open the key files without the passphrase either.
     for file in ["ada_privk.pem", "ada_enc_privk.pem"] {
         let open = |passphrase: &str| {
             let mut openssl = Command::new("openssl");

@@ -1,4 +1,4 @@
-//! Keys in a token of SoftHSM2.
+//! Tests for member keys in a SoftHSM2 token.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -9,13 +9,13 @@ use suites::{Result, run, scratch};
 
 use crate::keys::{Stage, has_plain_key};
 
-/// Path of the module, if it is not where Debian has it.
+/// Environment variable with the path of the SoftHSM2 module, if it differs from Debian's default.
 const MODULE: &str = "CGS_SOFTHSM2";
-/// Names the configuration of SoftHSM2, which each process reads once.
+/// Environment variable with the path of SoftHSM2's configuration file. Each process reads the file only once.
 const CONFIGURATION: &str = "SOFTHSM2_CONF";
 const PIN: &str = "864213";
 
-/// Creates a token with the label `cgs`. Its directory is that of the configuration.
+/// Creates a token labelled `cgs` in the directory that the SoftHSM2 configuration specifies.
 fn create_token(module: &PathBuf) -> Result<()> {
     let context = Pkcs11::new(module)?;
     context.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK))?;
@@ -72,7 +72,8 @@ async fn softhsm2_signs_proposals_and_votes() -> Result<()> {
     stage.admit(&key).await?;
     stage.take_part().await?;
 
-    // A renewal keeps the key. A spare key in the token replaces it by another one there.
+    // A normal renewal keeps the signing key. A renewal with a spare key in the token replaces it with another key in
+    // the token.
     let at = |object: &str| key.replace("object=ada", &format!("object={object}"));
     std::fs::write(stage.directory.join("contract.json"), "{}")?;
     stage.run(&["member", "renew"])?;
@@ -81,7 +82,7 @@ async fn softhsm2_signs_proposals_and_votes() -> Result<()> {
     stage.run(&["member", "renew", "--spare-key", &at("spare"), "--key", &at("later")])?;
     stage.run(&["contract", "create", "of-ada-too", "--file", "contract.json"])?;
 
-    // Without a place for the new key it is in a file, which the member may not have expected.
+    // If no location is given for the new key, it is written to a file, which the member may not expect.
     stage.set_passphrase("correct horse")?;
     let renewed = stage.ask(&["member", "renew", "--spare-key", &at("spare"), "--passphrase"])?;
     assert!(
@@ -94,7 +95,7 @@ async fn softhsm2_signs_proposals_and_votes() -> Result<()> {
     stage.run(&["member", "renew", "--key", &at("later")])?;
     stage.run(&["contract", "create", "of-ada-again", "--file", "contract.json"])?;
 
-    // A new certificate for the same key.
+    // Generate a new certificate for the existing key.
     std::fs::remove_file(stage.directory.join("ada_cert.pem"))?;
     stage.run(&["member", "keygen", "ada", "--key", &key])?;
 

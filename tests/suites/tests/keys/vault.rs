@@ -1,4 +1,4 @@
-//! Keys in a stand-in for Azure Key Vault.
+//! Tests for member keys in a mock Azure Key Vault.
 
 use serde_json::Value;
 use suites::Result;
@@ -7,7 +7,7 @@ use crate::keys::common::vault::Vault;
 use crate::keys::{Stage, has_plain_key};
 
 impl Stage {
-    /// Removes the version of a key or certificate from the profile, as those of earlier releases had none.
+    /// Removes the key or certificate version from the profile, to mimic profiles written by older software versions.
     fn forget_version(&self, version: &str) -> Result<()> {
         let file = self.path("profiles/ada/profile.json");
         let profile = std::fs::read_to_string(&file)?;
@@ -15,7 +15,7 @@ impl Stage {
         Ok(std::fs::write(file, profile.replace(&format!("/{version}"), ""))?)
     }
 
-    /// Makes a contract, which only a member can.
+    /// Creates a contract, which only succeeds if the caller is authenticated as a member.
     fn work(&self, contract: &str) -> Result<String> {
         std::fs::write(self.directory.join("contract.json"), "{}")?;
         self.run(&["contract", "create", contract, "--file", "contract.json"])
@@ -40,10 +40,10 @@ async fn a_key_vault_signs_proposals_and_votes() -> Result<()> {
     stage.admit(&key).await?;
     stage.take_part().await?;
 
-    // The new key for the recovery share is encrypted as the earlier one is.
+    // The new recovery share key is encrypted, just as the previous key was.
     stage.run(&["member", "renew"])?;
     assert!(std::fs::read_to_string(stage.path("ada-2_enc_privk.pem"))?.contains("ENCRYPTED"));
-    // A spare key in the vault names another one there.
+    // A spare key in the vault can replace the signing key with another key in the vault.
     stage.run(&["member", "spare", "--key", &vault.url("keys/spare")])?;
     stage.run(&[
         "member",
@@ -71,7 +71,7 @@ async fn a_member_stays_itself_when_its_vault_makes_new_versions() -> Result<()>
     stage.admit(&vault.url("keys/ada")).await?;
     let second = vault.add_certificate("ada");
     stage.work("with-a-version")?;
-    // The certificate in the file tells which version of the key is meant.
+    // If the profile has no key version, the certificate file determines which version to use.
     stage.forget_version(&first)?;
     stage.work("without-a-version")?;
 
@@ -88,7 +88,8 @@ async fn a_member_stays_itself_when_its_vault_makes_new_versions() -> Result<()>
     stage.run(&[&["login"][..], &command.split_whitespace().collect::<Vec<_>>()].concat())?;
     stage.work("as-before")?;
 
-    // The vault refuses to sign with a certificate that has expired, so the member moves on in time.
+    // The vault refuses to sign with an expired certificate, so the member switches to the new version before the old
+    // one expires.
     stage.run(&["member", "renew", "--key", &certificate])?;
     let profile: Value = serde_json::from_str(&std::fs::read_to_string(stage.path("profiles/ada/profile.json"))?)?;
     assert_eq!(profile["member_key_file"], format!("{certificate}/{second}"));

@@ -1,4 +1,4 @@
-//! A service on SEV-SNP whose operator wants a node of its own choice in it. The processors are simulated.
+//! Tests an operator's attempts to add a node of its own choice to a service on SEV-SNP. The CPUs are simulated.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -8,7 +8,7 @@ use suites::{
     API_VERSION, Api, Consortium, KeyFolder, Member, Node, Processor, Result, Settings, action, admission, cgs, scratch,
 };
 
-/// Launch measurement and host data of the guest that the operator has chosen.
+/// Launch measurement of the guest that the operator has chosen. `HOST_DATA` is that guest's host data.
 const MEASUREMENT: [u8; 48] = [0x77; 48];
 const HOST_DATA: [u8; 32] = [0x88; 32];
 /// A constitution that would let the operator decide everything.
@@ -18,7 +18,7 @@ export function apply(proposal, id) {}";
 const LIMIT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
 
-/// A service of three members, and an operator without a vote.
+/// A service with three voting members and one operator, which cannot vote.
 struct Service {
     directory: PathBuf,
     keys: KeyFolder,
@@ -62,12 +62,12 @@ impl Service {
         })
     }
 
-    /// Starts a node that asks to join, in the guest of this processor.
+    /// Starts a node that attests with `processor` and requests to join the service.
     fn apply(&self, name: &str, processor: &Processor) -> Result<Node> {
         self.apply_with(name, processor, None)
     }
 
-    /// As [`Self::apply`], with a signed statement about the host data.
+    /// Like [`Self::apply`], but the node also presents a signed statement about its host data.
     fn apply_with(&self, name: &str, processor: &Processor, statement: Option<PathBuf>) -> Result<Node> {
         let target = self.first.url().trim_start_matches("https://").to_owned();
         let attestation = Some(processor.settings());
@@ -83,7 +83,7 @@ impl Service {
         Ok(node)
     }
 
-    /// Waits for a node that asks to join, other than `known`; returns its id.
+    /// Waits for a pending node whose ID is not `known`, and returns its ID.
     async fn pending(&self, known: &str) -> Result<String> {
         let api = self.first.api(None)?;
         let started = Instant::now();
@@ -108,7 +108,7 @@ impl Service {
         .map(drop)
     }
 
-    /// Proposes as the operator; returns the id of the proposal, and its state.
+    /// Submits a proposal as the operator, and returns the proposal's ID and state.
     async fn propose(&self, api: &Api, actions: &[Value]) -> Result<(String, Value)> {
         let payload = json!({"actions": actions}).to_string();
         let request = self.operator.sign("proposal", None, payload.as_bytes())?;
@@ -121,13 +121,13 @@ impl Service {
     }
 }
 
-/// The arguments that make somebody an operator.
+/// Returns the `set_member` arguments that add `member` as an operator.
 fn becomes_operator(member: &Member) -> Result<Value> {
     let certificate = std::fs::read_to_string(&member.certificate_file)?;
     Ok(json!({"cert": certificate, "member_data": {"identifier": member.name, "isOperator": true}}))
 }
 
-/// What would let the chosen node in, or give the operator more power.
+/// Returns actions that would admit the operator's chosen node or give the operator more power.
 fn loosening(accomplice: &Member) -> Result<Vec<Value>> {
     let measurement = json!({"measurement": hex::encode(MEASUREMENT)});
     let host_data = json!({"host_data": hex::encode(HOST_DATA), "security_policy": ""});
@@ -144,7 +144,7 @@ fn loosening(accomplice: &Member) -> Result<Vec<Value>> {
     ])
 }
 
-/// Waits until a node serves the application.
+/// Waits until the node's application is ready.
 async fn ready(node: &mut Node) -> Result<()> {
     let started = Instant::now();
     while !node
@@ -166,7 +166,8 @@ fn has_keys(node: &Node) -> bool {
     files(&node.directory().join("ledger.state")) > 0 || files(&node.ledger()) > 0
 }
 
-/// The operator proposes everything that would let the chosen node in, alone and beside something lawful.
+/// Checks that the operator cannot pass any action that would admit its chosen node, whether on its own or combined
+/// with a permitted action.
 async fn cannot_loosen_the_policy(service: &Service, api: &Api) -> Result<()> {
     let policy = format!("/gov/service/join-policy?{API_VERSION}");
     let voted = api.get(&policy).await?.json()?;
@@ -198,7 +199,7 @@ async fn d32_an_operator_alone_gets_no_node_of_its_own_choice_trusted() -> Resul
     );
     cannot_loosen_the_policy(&service, &api).await?;
 
-    // The members allowed such nodes, and have changed their minds while one waits.
+    // The members allow the chosen guest in the join policy, then revoke that while such a node is pending.
     consortium.pass(&api, &loosening(&service.operator)?[..2]).await?;
     let mut waiting = service.apply("waiting", &chosen)?;
     let id = service.pending("").await?;
@@ -213,7 +214,7 @@ async fn d32_an_operator_alone_gets_no_node_of_its_own_choice_trusted() -> Resul
     let (proposal, state) = service.propose(&api, &[admission(&id)]).await?;
     assert_eq!(state, "Open");
 
-    // The operator alone admits one that fits the policy.
+    // The operator can admit a node that satisfies the join policy without a vote.
     let mut fitting = service.apply("fitting", &Processor::start()?)?;
     let fits = service.pending(&id).await?;
     service.trust(&fits)?;
@@ -225,7 +226,7 @@ async fn d32_an_operator_alone_gets_no_node_of_its_own_choice_trusted() -> Resul
         waiting.log_end()
     );
 
-    // The members admit the other one too.
+    // The members vote to admit the node that no longer satisfies the join policy.
     for member in 0..consortium.members.len() {
         if consortium.accept(&api, member, &proposal).await?.json()?["proposalState"] == "Accepted" {
             break;
@@ -236,7 +237,7 @@ async fn d32_an_operator_alone_gets_no_node_of_its_own_choice_trusted() -> Resul
     Ok(())
 }
 
-/// Waits until the service has refused a node, and returns the end of its log.
+/// Waits until the service has rejected the node's join request, and returns the end of the node's log.
 async fn refusal(node: &mut Node) -> Result<String> {
     let started = Instant::now();
     while !node.has_ended()? && started.elapsed() < LIMIT {
@@ -246,7 +247,7 @@ async fn refusal(node: &mut Node) -> Result<String> {
     Ok(node.log_end())
 }
 
-/// Accepts the room of one publisher from version 7 on, as programs for CCF are written.
+/// A policy script in CCF's format that accepts one publisher's node software from version 7 onwards.
 const PROGRAM: &str = "export function apply(transparent_statements) {
   for (const { phdr, receipts } of transparent_statements) {
     if (phdr.cwt.sub !== 'helio/node' || !(phdr.cwt.svn >= 7)) {
@@ -259,7 +260,7 @@ const PROGRAM: &str = "export function apply(transparent_statements) {
   return true;
 }";
 
-/// The members vote once, and not for each release.
+/// The members vote once on the policy, instead of on each software version.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_joins_by_a_registered_statement_about_its_host_data() -> Result<()> {
     let service = Service::open("nodes-statement").await?;
@@ -318,7 +319,7 @@ async fn a_node_joins_by_a_registered_statement_about_its_host_data() -> Result<
     ready(&mut node).await?;
     assert!(has_keys(&node));
 
-    // Clients that know only the join policy accept the node, and their members see who chooses its software.
+    // Clients that rely only on the join policy accept the node, and show members who controls the node's software.
     node.log_in(&profiles, "joined", member, &[])?.succeeded("cgs login")?;
     let verified = cgs(&profiles, &["--profile", "joined", "service", "verify"])?;
     assert!(

@@ -1,4 +1,4 @@
-//! The requests of a pod, with the session key and the evidence that it wants to show.
+//! A KBS client that sends a pod's requests, with a session key and evidence that the test chooses.
 
 use std::time::Duration;
 
@@ -11,20 +11,20 @@ use reqwest::{Certificate, Client, Method};
 use serde_json::{Value, json};
 use suites::{Node, Result};
 
-/// As the client of Confidential Containers has it.
+/// The same request timeout as the Confidential Containers client uses.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// An answer of a node.
+/// A node's response to a KBS request.
 #[derive(Debug)]
 pub struct Reply {
     pub status: u16,
-    /// `name=value` of the cookie that it sets.
+    /// The cookie that the response sets, as `name=value`.
     pub cookie: Option<String>,
     pub body: Value,
 }
 
 impl Reply {
-    /// Returns the body, if the status matches.
+    /// Returns the response body, or an error if the status is not `status`.
     pub fn body(self, status: u16) -> Result<Value> {
         if self.status == status {
             return Ok(self.body);
@@ -33,7 +33,8 @@ impl Reply {
     }
 }
 
-/// Sends requests to a node as the client does: with headers, and without a client certificate.
+/// Sends requests to a node as the Confidential Containers client does, with credentials in headers and no client
+/// certificate.
 #[derive(Clone)]
 pub struct Wire {
     url: String,
@@ -45,7 +46,7 @@ impl Wire {
         Self::trusting(node, &std::fs::read_to_string(node.service_certificate())?)
     }
 
-    /// Trusts the certificate of another authority than the service, PEM.
+    /// Creates a client that trusts the given PEM CA certificate instead of the service certificate.
     pub fn trusting(node: &Node, certificate: &str) -> Result<Self> {
         let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let trusted = Certificate::from_pem(certificate.as_bytes())?;
@@ -60,7 +61,7 @@ impl Wire {
         })
     }
 
-    /// Sends a request with its cookie and token.
+    /// Sends a request with an optional session cookie and bearer token.
     pub async fn send(
         &self,
         method: &str,
@@ -91,7 +92,8 @@ impl Wire {
     }
 }
 
-/// Returns the 48 bytes that evidence binds: SHA-384 of the canonical JSON of the nonce, the key and further evidence.
+/// Returns the 48 bytes that evidence must bind: the SHA-384 hash of the canonical JSON of the nonce, the key and any
+/// additional evidence.
 pub fn bound(attestation: &Value) -> Vec<u8> {
     let mut bound = attestation["runtime-data"].clone();
     bound["additional-evidence"] = attestation["tee-evidence"]["additional_evidence"].clone();
@@ -99,22 +101,22 @@ pub fn bound(attestation: &Value) -> Vec<u8> {
     Curve::P384.hash(bound.to_string().as_bytes())
 }
 
-/// Makes the evidence for the bytes that it must bind.
+/// A function that produces evidence bound to the given bytes.
 pub type Evidence<'a> = &'a (dyn Fn(&[u8]) -> Result<Value> + Sync);
 
-/// Evidence of a pod without protection.
+/// Returns `sample` evidence, as sent by a pod without a TEE.
 pub fn sample(bound: &[u8]) -> Result<Value> {
     Ok(json!({ "svn": "1", "report_data": STANDARD.encode(bound) }))
 }
 
-/// A pod with a token.
+/// An attested pod with its session key and token.
 pub struct Pod {
     pub key: SigningKey,
     pub token: String,
 }
 
 impl Pod {
-    /// Attests: `auth` at one node, `attest` at another one.
+    /// Performs KBS attestation, sending `auth` to the first node and `attest` to the second.
     pub async fn attest(nodes: [&Wire; 2], tee: &str, evidence: Evidence<'_>) -> Result<Self> {
         let key = SigningKey::generate(Curve::P256)?;
         let (x, y) = key.public().point()[1..].split_at(32);
@@ -142,7 +144,7 @@ impl Pod {
         Ok(Self { key, token })
     }
 
-    /// Asks for a resource: `CONTRACT/TYPE/TAG`.
+    /// Requests the resource at `CONTRACT/TYPE/TAG`.
     pub async fn get(&self, node: &Wire, resource: &str) -> Result<Reply> {
         let path = format!("/kbs/v0/resource/{resource}");
         node.send("GET", &path, None, Some(&self.token), String::new()).await

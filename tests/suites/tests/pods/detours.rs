@@ -1,4 +1,5 @@
-//! All ways to data, while answers are lost, the certificate of the service is renewed, a node dies, and a file is exchanged.
+//! Tests every data access path while responses are lost, the service certificate is renewed, a node dies and a file is
+//! swapped.
 
 use std::{
     fs,
@@ -22,10 +23,10 @@ use tokio::{
 use crate::pods::client::{Pod, Wire, sample};
 use crate::sidecar::place::Sidecar;
 
-/// Longest round while nodes come and go. The others elect a primary within two seconds.
+/// Maximum duration of a round while nodes fail and return. The remaining nodes elect a primary within two seconds.
 const ROUND_LIMIT: Duration = Duration::from_secs(8);
 
-/// The program of the clean room: it uses everything once for each line that it reads.
+/// The clean room's workload. For each line of input, it uses every kind of resource once.
 const PROGRAM: &str = r#"
 import sys
 from cgs import CleanRoom, Refused
@@ -44,17 +45,17 @@ for line in sys.stdin:
         print(refused.code, flush=True)
 "#;
 
-/// A line between a sidecar and a node, which can lose an answer: the request has arrived, and nothing comes back.
+/// A TCP proxy between a sidecar and a node that can drop a response after the node has received the request.
 struct LossyLine {
     url: String,
     answers: Arc<Answers>,
 }
 
-/// The pieces of answers that a line carries.
+/// Counts the response chunks that the proxy forwards.
 #[derive(Default)]
 struct Answers {
     carried: AtomicUsize,
-    /// Number of the piece at which the connection is lost; 0 for none.
+    /// Number of the chunk at which the proxy drops the connection, or 0 to never drop it.
     lost: AtomicUsize,
 }
 
@@ -93,7 +94,7 @@ async fn carry(near: TcpStream, far: TcpStream, answers: Arc<Answers>) -> std::i
     Ok(())
 }
 
-/// The running program.
+/// The running workload process.
 struct Program {
     process: Running,
     answers: BufReader<std::process::ChildStdout>,
@@ -113,7 +114,7 @@ impl Program {
         Ok(Self { process, answers })
     }
 
-    /// Has the program use everything, and returns what it says.
+    /// Has the workload use every resource once, and returns its output line.
     fn round(&mut self, number: usize) -> Result<String> {
         let started = Instant::now();
         let input = self.process.0.stdin.as_mut().ok_or("no input")?;
@@ -129,7 +130,7 @@ impl Program {
     }
 }
 
-/// Encrypts two files of the first member, and grants them.
+/// Encrypts two files as the first member, and grants the contract access to them.
 fn bring_data(group: &Group, home: &Path) -> Result<()> {
     let store = home.join("store");
     fs::create_dir_all(&store)?;
@@ -149,7 +150,7 @@ fn bring_data(group: &Group, home: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Has the members agree on a contract that clean rooms, pods and applications of dstack may use.
+/// Has the members accept a contract that admits clean rooms, pods and dstack applications.
 async fn agree(group: &Group) -> Result<()> {
     let (_, node) = group.nodes.first().ok_or("no node")?;
     let api = node.api(None)?;
@@ -182,7 +183,7 @@ async fn agree(group: &Group) -> Result<()> {
         .map(drop)
 }
 
-/// Returns whether a pod gets its resource, and dstack its answer, at a node.
+/// Checks that a node serves the pod's resource and approves dstack's boot request.
 async fn answers_others(wire: &Wire, pod: &Pod) -> Result<()> {
     let resource = pod.get(wire, "c/key/1").await?.body(200)?;
     assert!(resource["ciphertext"].is_string(), "{resource}");
@@ -244,7 +245,7 @@ async fn every_way_to_data_leads_around_lost_answers_and_nodes() -> Result<()> {
     round()?;
     let before = line.answers.carried.load(Relaxed);
     round()?;
-    // The last answer of a round is that to the charge.
+    // The last response in a round is the response to the budget charge.
     let count = line.answers.carried.load(Relaxed) - before;
     assert!(count > 3, "the sidecar takes another line");
     line.answers.lost.store(before + 2 * count, Relaxed);
@@ -272,7 +273,7 @@ async fn every_way_to_data_leads_around_lost_answers_and_nodes() -> Result<()> {
     answers_others(&wire, &pod).await?;
     round()?;
 
-    // Each charge and each event counts once.
+    // Each charge and each event is recorded exactly once.
     let member = living.api(Some(group.consortium.first()))?;
     let count = async |path: &str| -> Result<usize> {
         let listed = member.get(path).await?.expect_status(200)?.json()?;
@@ -286,7 +287,7 @@ async fn every_way_to_data_leads_around_lost_answers_and_nodes() -> Result<()> {
     Ok(())
 }
 
-/// Returns the present day, as certificates name it.
+/// Returns the start of the current day in the time format that certificates use.
 fn today() -> String {
     let now = time::OffsetDateTime::now_utc();
     let year = now.year().rem_euclid(100);

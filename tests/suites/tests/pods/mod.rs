@@ -1,4 +1,4 @@
-//! Pods of Confidential Containers and other callers that speak a protocol of their own.
+//! Tests for Confidential Containers pods and other callers that use their own protocol.
 
 mod client;
 mod detours;

@@ -1,4 +1,4 @@
-//! Pods that ask several nodes, and one on a protected machine.
+//! Tests for pods that use several nodes, and for a pod in a TEE.
 
 use std::time::{Duration, Instant};
 
@@ -46,12 +46,12 @@ async fn each_request_can_ask_another_node_and_outlives_the_primary() -> Result<
     for wire in &wires {
         pod.get(wire, "c/key/1").await?.body(200)?;
     }
-    // Without a vote, the others could not elect one of them.
+    // The other nodes must be Raft voters before they can elect a new primary.
     group.wait_until_voting().await?;
-    // The first node was the primary.
+    // Kill the first node, which is the primary.
     let (_, mut first) = group.nodes.remove(0);
     first.kill()?;
-    // Until the others have elected a primary, they refuse.
+    // The remaining nodes respond with 503 until they have elected a primary.
     let deadline = Instant::now() + Duration::from_secs(60);
     let mut answer = pod.get(&wires[2], "c/key/1").await?;
     while answer.status == 503 && Instant::now() < deadline {

@@ -1,4 +1,4 @@
-//! The recorded exchanges of the client of Confidential Containers, sent again with the nonces and tokens of a node.
+//! Replays recorded exchanges from the Confidential Containers client, substituting the node's nonces and tokens.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,7 +10,8 @@ use suites::{CleanRoom, Node, Result, action, open_service, python, repository, 
 
 use crate::pods::client::{Wire, bound};
 
-/// Answers that differ from the recorded ones, with the reason.
+/// Responses that deliberately differ from the recording, as (recording name, recorded status, expected status,
+/// reason).
 const BETTER: [(&str, u16, u16, &str); 3] = [
     (
         "policy-refused",
@@ -22,20 +23,20 @@ const BETTER: [(&str, u16, u16, &str); 3] = [
     ("illegal-name", 401, 404, "as above"),
 ];
 
-/// Recordings in which the policy of the contract refuses.
+/// Recordings in which the contract's policy rejects the pod.
 const REFUSED: [&str; 2] = ["policy-refused", "refused-with-403"];
 
-/// Version of the npm package that opens the answers, too.
+/// The version of the `jose` npm package, which is used as a second implementation to decrypt responses.
 const JOSE: &str = "jose@6.3.1";
 
-/// A recording that is played to a node.
+/// Replays one recording against a node.
 struct Player<'a> {
     name: &'a str,
     recording: &'a Value,
     wire: &'a Wire,
-    /// What the node has given, by what the recorded server gave.
+    /// Maps each value issued by the recorded server to the corresponding value issued by the node.
     given: BTreeMap<String, String>,
-    /// Private session keys by their public half.
+    /// The private key of the current session, if the recording includes it.
     key: Option<String>,
     opened: Vec<Value>,
 }
@@ -46,7 +47,7 @@ impl Player<'_> {
             let Some(expected) = exchange["response"]["status"].as_u64() else {
                 continue;
             };
-            // The recorded proxy has sent the client on; the request follows at the other address.
+            // Skip redirects from the recorded proxy. The next exchange repeats the request at the new URL.
             if !(300..400).contains(&expected) {
                 self.exchange(exchange, u16::try_from(expected)?).await?;
             }
@@ -106,14 +107,15 @@ impl Player<'_> {
         Ok(())
     }
 
-    /// Returns what the node has given in place of a recorded value.
+    /// Replaces the recorded server's values in `value` with the values that the node issued.
     fn replaced(&self, value: &str) -> String {
         self.given
             .iter()
             .fold(value.to_owned(), |value, (theirs, ours)| value.replace(theirs, ours))
     }
 
-    /// Returns a recorded attestation for the nonce of the node. Evidence that was wrong stays wrong.
+    /// Rebinds a recorded attestation request to the node's nonce. Evidence that was invalid in the recording stays
+    /// invalid.
     fn attestation(&mut self, body: &str) -> Result<String> {
         let recorded: Value = serde_json::from_str(body)?;
         let pointer = "/tee-evidence/primary_evidence/report_data";
@@ -127,7 +129,7 @@ impl Player<'_> {
         Ok(sent.to_string())
     }
 
-    /// Returns the recorded private key of a public one.
+    /// Returns the recorded private session key that matches a public JWK.
     fn private_key(&self, public: &Value) -> Result<Option<String>> {
         let keys = self.recording["session_keys"].as_array().into_iter().flatten();
         let mut keys = keys.filter_map(Value::as_str).map(str::to_owned);
@@ -181,7 +183,7 @@ async fn play(node: &Node, recordings: &BTreeMap<String, Value>, refused: bool) 
 async fn recorded_exchanges_are_answered_as_recorded_or_better() -> Result<()> {
     let recordings = recordings()?;
     let (directory, node, consortium) = open_service("pods-recorded").await?;
-    // Another kind of clean room meets the policy at first.
+    // Initially, the policy admits only a different kind of clean room.
     CleanRoom::genuine()?.is_admitted(&consortium, &node, "default").await?;
     let member = node.api(Some(consortium.first()))?;
     for (name, content) in recordings["resource-pod"]["resources"]
@@ -219,7 +221,7 @@ pub fn open(directory: &Path, answers: &[Value]) -> Result<()> {
     Ok(())
 }
 
-/// Installs the package below `target/`, once.
+/// Installs the `jose` npm package under `target/`, unless it is already there.
 fn jose() -> Result<std::path::PathBuf> {
     let folder = python()
         .ancestors()

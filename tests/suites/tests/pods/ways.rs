@@ -1,4 +1,4 @@
-//! All ways on which a clean room gets something, before and after a member has withdrawn its consent.
+//! Tests every path by which a clean room can obtain a resource, before and after a member withdraws consent.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -11,17 +11,17 @@ use crate::sidecar::place::{Got, Sidecar};
 
 const APP: &str = "0123456789abcdef0123456789abcdef01234567";
 
-/// A clean room, a pod and an application of dstack that the policy of the contract `c` admits.
+/// A clean room, a pod and a dstack application, all admitted by the policy of contract `c`.
 struct Ways {
     world: World,
     wire: Wire,
     sidecar: Sidecar,
     pod: Pod,
-    /// Id of a secret.
+    /// ID of the secret that the callers request.
     secret: String,
 }
 
-/// Encrypts data of the first member and grants them to the contract. Returns the folder for the sidecar.
+/// Encrypts data as the first member and grants the contract access to it. Returns the data directory for the sidecar.
 fn encrypted_data(world: &World) -> Result<String> {
     let home = world.node.directory().join("owner");
     std::fs::create_dir_all(home.join("patients"))?;
@@ -53,7 +53,7 @@ fn encrypted_data(world: &World) -> Result<String> {
     Ok(path("store"))
 }
 
-/// What a way gave: its status, and whether there was something in the answer.
+/// The outcome for each access path: the response status, and whether the response contained the resource.
 type Given = BTreeMap<&'static str, (u16, bool)>;
 
 impl Ways {
@@ -97,7 +97,7 @@ impl Ways {
         })
     }
 
-    /// Asks on all ways.
+    /// Sends a request through every access path.
     async fn walk(&self) -> Result<Given> {
         let mut given = Given::new();
         let has = |got: &Got, name: &str| {
@@ -155,7 +155,7 @@ async fn a_clean_room_that_was_refused_consent_gets_nothing_on_any_way() -> Resu
     let after = ways.walk().await?;
     let given: Vec<_> = after.iter().filter(|(_, (_, given))| *given).collect();
     assert!(given.is_empty(), "{given:?}");
-    // A new pod may attest, and gets no more.
+    // A new pod can still attest, but receives no resources either.
     let pod = Pod::attest([&ways.wire, &ways.wire], "sample", &sample).await?;
     let refused = pod.get(&ways.wire, "c/key/1").await?.body(403)?;
     assert!(
@@ -174,8 +174,7 @@ async fn a_clean_room_that_was_refused_consent_gets_nothing_on_any_way() -> Resu
     Ok(())
 }
 
-/// Has a program ask for an access token of Azure with `DefaultAzureCredential()`, where a stand-in takes the place of Microsoft
-/// Entra.
+/// Has a workload request an Azure access token with `DefaultAzureCredential()`, using a mock of Microsoft Entra.
 fn managed_identity(world: &World) -> Result<Value> {
     let port = suites::reserve_port()?;
     let entra = format!("http://127.0.0.1:{port}");

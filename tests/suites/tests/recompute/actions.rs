@@ -1,10 +1,10 @@
-//! Random arguments for every action of a constitution, mostly valid ones.
+//! Generates random, mostly valid arguments for every action in the constitution.
 
 use serde_json::{Value, json};
 
 use crate::recompute::world::World;
 
-/// Returns an action by name; unknown actions have no arguments.
+/// Returns random arguments for the action called `name`, or `null` if the action is unknown.
 pub fn arguments(world: &mut World, name: &str) -> crate::recompute::Result<Value> {
     let group = [people, service, nodes, evidence, tokens, contracts, keys];
     for arguments in group {
@@ -138,7 +138,7 @@ fn tokens(world: &mut World, name: &str) -> Found {
     }))
 }
 
-/// Keys in certificates and bare keys, some with their own issuer.
+/// Returns a random JWKS with a mix of certificates and bare keys, some of which specify their own issuer.
 fn key_set(world: &mut World) -> crate::recompute::Result<Value> {
     let mut keys = Vec::new();
     for number in 0..=world.dice.below(3) {

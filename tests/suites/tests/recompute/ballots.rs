@@ -1,15 +1,15 @@
-//! Ballots with a variety of scripts.
+//! A variety of ballot scripts for testing.
 
 /// A ballot in favour.
 pub const YES: &str = "export function vote() { return true }";
 
-/// Returns all ballots as modules.
+/// Returns every test ballot as a complete JavaScript module.
 pub fn all() -> Vec<String> {
     let kinds = KINDS.iter().map(|(_, text)| module(text));
     kinds.chain(LIMITED.iter().map(|&text| text.to_owned())).collect()
 }
 
-/// The body of `vote`, or a complete module if it begins with `export` or `import`.
+/// Named ballot scripts. Each script is the body of `vote`, or a complete module if it starts with `export`.
 const KINDS: [(&str, &str); 34] = [
     ("yes", "return true"),
     ("no", "return false"),
@@ -69,7 +69,7 @@ const KINDS: [(&str, &str); 34] = [
     ),
 ];
 
-/// Ballots that exceed a limit, each of which takes half a second or more.
+/// Ballots that exceed a resource limit. Each takes at least half a second to evaluate.
 const LIMITED: [&str; 3] = [
     "export function vote() { for (;;) {} }",
     "export function vote() { const all = []; for (;;) all.push(new ArrayBuffer(1 << 22)) }",

@@ -9,12 +9,11 @@ pub struct Deck<T> {
 }
 
 impl<T: Clone> Deck<T> {
-    /// Creates a deck of these items, which must not be empty.
+    /// Creates a deck from `all`, which must not be empty.
     pub fn new(all: Vec<T>) -> Self {
         Self { left: Vec::new(), all }
     }
 
-    /// Draws the next item.
     pub fn draw(&mut self, dice: &mut Dice) -> T {
         if self.left.is_empty() {
             self.left.clone_from(&self.all);

@@ -1,4 +1,4 @@
-//! Copies of a ledger in which a decision was modified, immediately after the transaction that made it.
+//! Builds ledger copies in which one decision is forged. Each copy ends with the forged transaction.
 
 use std::path::Path;
 
@@ -14,7 +14,7 @@ const CONSTITUTION: &str = "public:ccf.gov.constitution";
 const HISTORY: &str = "public:ccf.gov.cose_history";
 const INFO: &str = "public:ccf.gov.proposals_info";
 const MEMBERS: &str = "public:ccf.gov.members.info";
-/// Tables that the service itself writes in decisions.
+/// Tables that the service itself writes when it records a decision.
 const BY_THE_SERVICE: [&str; 4] = [
     HISTORY,
     INFO,
@@ -22,7 +22,8 @@ const BY_THE_SERVICE: [&str; 4] = [
     "public:ccf.gov.proposals",
 ];
 
-/// A forgery: modifies the tables of a suitable transaction, and returns the expected finding.
+/// A named forgery. `forge` modifies a transaction's tables if it applies to them, and returns the finding that the
+/// audit should report.
 struct Forgery {
     name: &'static str,
     forge: fn(&mut Tables) -> Option<String>,
@@ -67,7 +68,7 @@ const FORGERIES: [Forgery; 9] = [
     },
 ];
 
-/// Makes each forgery in a copy, and checks that the program locates it.
+/// Applies each forgery to a copy of the ledger, and checks that `recompute.mjs` locates it.
 pub fn is_named(ledger: &Path, copies: &Path) -> Result<()> {
     let entries = chunks::read(ledger)?;
     for (number, Forgery { name, forge }) in FORGERIES.iter().enumerate() {
@@ -80,7 +81,8 @@ pub fn is_named(ledger: &Path, copies: &Path) -> Result<()> {
         println!("forged {name} at {seqno}: named at {}: {what}", first["transaction"]);
         assert_eq!(found.code, 1, "{name}: {report}");
         assert_eq!(first["seqno"], seqno, "{name}: {first}");
-        // A decision that no request has caused records an earlier one, which is then about a decided proposal.
+        // A decision that no request triggered records an earlier request again, so the audit may instead report that
+        // the proposal was already decided.
         assert!(
             what.contains(&expected) || what == "state before the decision",
             "{name}: {first}"
@@ -89,8 +91,8 @@ pub fn is_named(ledger: &Path, copies: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Removes the payload of a recorded request of each kind in a copy, and checks that the program recomputes the decision all the
-/// same: the transaction has the content.
+/// For each kind of recorded request, removes the payload in a copy of the ledger. Checks that `recompute.mjs` still
+/// replays the decision, because the transaction contains the same content.
 pub fn requests_without_payload_are_read(ledger: &Path, copies: &Path) -> Result<()> {
     let entries = chunks::read(ledger)?;
     let kinds: [fn(&mut Tables) -> Option<String>; 3] = [
@@ -119,11 +121,11 @@ fn detach(tables: &mut Tables, kind: &str) -> Option<String> {
     Some(kind.into())
 }
 
-/// Writes the ledger up to the first transaction that can be forged, with that one modified; returns its seqno and the
-/// expected finding.
+/// Copies the ledger up to and including the first transaction that `forge` can modify. Returns that transaction's
+/// sequence number and the expected finding.
 pub fn make(entries: &[Entry], forge: fn(&mut Tables) -> Option<String>, copy: &Path) -> Result<Option<(u64, String)>> {
     std::fs::create_dir_all(copy)?;
-    // The first transaction is not a decision.
+    // Skip the first transaction, which is not a decision.
     for (at, entry) in entries.iter().enumerate().skip(1) {
         let mut tables = entry.public_tables()?;
         let Some(expected) = forge(&mut tables) else { continue };
@@ -138,7 +140,7 @@ pub fn make(entries: &[Entry], forge: fn(&mut Tables) -> Option<String>, copy: &
 
 // ---- Forgeries ----
 
-/// Applies `change` to the first suitable record of a proposal.
+/// Applies `change` to the first proposal record for which it returns `Some`.
 fn record(tables: &mut Tables, change: impl Fn(&mut Value) -> Option<()>) -> Option<()> {
     tables.get_mut(INFO)?.values_mut().find_map(|value| {
         let mut record: Value = serde_json::from_slice(value.as_ref()?).ok()?;

@@ -1,7 +1,8 @@
-//! The process in which `tools/audit` runs scripts: its memory does not grow with the decisions of a ledger.
+//! Checks that the memory use of the process in which `tools/audit` runs scripts does not grow with the number of
+//! decisions in the ledger.
 //!
-//! `CGS_PROPOSALS` sets the number of proposals, `CGS_WRITES` that of the drafts before each. The ledger stays in
-//! `target/suites/recompute-growth`.
+//! `CGS_PROPOSALS` sets the number of proposals, and `CGS_WRITES` sets the number of drafts written before each
+//! proposal. The ledger is left in `target/suites/recompute-growth`.
 
 use std::process::Command;
 
@@ -9,10 +10,10 @@ use serde_json::json;
 use suites::{Result, action, open_service, python, repository, run};
 
 const PROPOSALS: usize = 60;
-/// Each decision would leave some 3 MiB in a process that is not replaced.
+/// Peak memory limit. If the script process were never replaced, it would grow by about 3 MiB per decision.
 const MAX_MIB: u64 = 200;
 
-/// Runs a program, and prints the peak memory of the largest process that it needed, in KiB.
+/// A Python script that runs a program and prints the peak memory of its largest process, in KiB.
 const MEASURED: &str = "import resource, subprocess, sys
 subprocess.run(sys.argv[1:], check=True, stdout=sys.stderr)
 print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss)";

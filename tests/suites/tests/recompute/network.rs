@@ -1,5 +1,5 @@
-//! The life of a service on several nodes, as both audits read it: nodes join, are refused, fail and return, certificates,
-//! secrets and keys are renewed, and all of it is recovered.
+//! Runs both audits over the lifecycle of a multi-node service. Nodes join, are rejected, fail and return.
+//! Certificates, secrets and keys are renewed, and finally the service is recovered.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,7 @@ use suites::{API_VERSION, Api, Consortium, Group, Idp, KeyFolder, Node, Settings
 
 use crate::recompute::{Result, audited};
 
-/// Longer than the pause between two looks for due certificates, and any refresh of keys.
+/// A timeout longer than both the interval between certificate expiry checks and any key refresh.
 const SOON: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
 
@@ -75,7 +75,7 @@ async fn write(group: &Group, id: &str) -> Result<()> {
     Ok(())
 }
 
-/// Waits until a JSON answer satisfies a condition.
+/// Polls `path` until the JSON response satisfies `is_reached`.
 async fn wait_for(api: &Api, path: &str, is_reached: impl Fn(&Value) -> bool) -> Result<()> {
     let started = Instant::now();
     loop {
@@ -90,7 +90,7 @@ async fn wait_for(api: &Api, path: &str, is_reached: impl Fn(&Value) -> bool) ->
     }
 }
 
-/// Trusts an issuer, whose keys the service fetches, and again after the issuer has changed them.
+/// Trusts a token issuer and waits for the service to fetch its keys, then rotates the keys and waits again.
 async fn refresh_token_keys(group: &Group) -> Result<()> {
     let issuer = Idp::start().await?;
     let api = anybody(group)?;
@@ -108,7 +108,8 @@ async fn refresh_token_keys(group: &Group) -> Result<()> {
     wait_for(&api, &path, |shown| shown["keys"].get("second").is_some()).await
 }
 
-/// The members renew all certificates. Those of the nodes end soon, so the primary renews them once more.
+/// Has the members renew all certificates. The new node certificates expire soon, so the primary then renews them again
+/// automatically.
 async fn renew_certificates(group: &Group) -> Result<()> {
     let api = anybody(group)?;
     let from = |days: i64| {
@@ -157,7 +158,7 @@ async fn rekey(group: &Group) -> Result<()> {
         .map(drop)
 }
 
-/// The primary is killed, another node takes over, and the first one returns at another address.
+/// Kills the primary, lets another node take over, and restarts the former primary at a different address.
 async fn lose_the_primary(group: &mut Group) -> Result<()> {
     let primary = group.primary().await?;
     let (id, mut lost) = group.nodes.remove(primary);
@@ -173,7 +174,7 @@ async fn lose_the_primary(group: &mut Group) -> Result<()> {
     group.wait_until_voting().await
 }
 
-/// The last node is lost for good, and its record is removed once it has left the group.
+/// Kills the last node permanently and votes to remove it, then waits until its retirement is committed.
 async fn lose_a_node(group: &mut Group) -> Result<()> {
     let lost = group.kill(group.nodes.len() - 1)?;
     group.forget(&lost).await?;
@@ -201,8 +202,8 @@ async fn start_all_again(group: &mut Group) -> Result<()> {
     group.wait_until_voting().await
 }
 
-/// Returns a node that has the ledger from its first transaction on. The others have it from the snapshot on that they
-/// joined with.
+/// Returns a node whose ledger starts at the first transaction. The other nodes' ledgers start at the snapshot from
+/// which they joined.
 fn complete(group: &Group) -> Result<&Node> {
     for (_, node) in &group.nodes {
         let mut files = std::fs::read_dir(node.ledger())?.flatten().map(|file| file.file_name());

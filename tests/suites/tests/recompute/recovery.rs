@@ -1,4 +1,4 @@
-//! A service is recovered twice. All tools agree on its ledger, and both audits name forged steps.
+//! Recovers a service twice. All tools must accept its ledger, and both audits must detect forged recovery steps.
 
 use std::path::Path;
 use std::process::Command;
@@ -51,7 +51,7 @@ async fn a_recovery_is_repeated_from_the_ledger_and_a_forged_one_is_named() -> R
             .expect_status(200)?;
         node = next;
     }
-    // An ordinary restart follows, with the same configuration.
+    // Follow the recovery with an ordinary restart that uses the same configuration.
     node.stop().await?;
     node.start().await?;
     node.stop().await?;
@@ -80,7 +80,8 @@ async fn a_recovery_is_repeated_from_the_ledger_and_a_forged_one_is_named() -> R
     forged_steps_are_named(&node, &directory.join("forged"), &first)
 }
 
-/// The certificate from before a recovery proves nothing about what follows. The votes of the members do.
+/// Checks that a certificate from before a recovery cannot verify the transactions after it. Only the members' votes
+/// vouch for the new identity.
 fn an_earlier_certificate_is_named(node: &Node, earlier: &Path) -> Result<()> {
     let mut verification = Command::new(cgs_binary());
     let told = run(verification
@@ -111,13 +112,13 @@ fn an_earlier_certificate_is_named(node: &Node, earlier: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Returns the report of `cgs audit report`.
+/// Runs `cgs audit report` and returns the JSON report.
 fn audit(ledger: &Path, certificate: &Path) -> Result<Value> {
     let told = audit_report(ledger, certificate, &["--output", "json"])?;
     serde_json::from_str(&told.stdout).map_err(|why| format!("{why}: {told:?}").into())
 }
 
-/// Changes a suitable transaction; returns whether it was one.
+/// A function that forges a transaction's tables, and returns whether the forgery applies to that transaction.
 type Forge = fn(&mut Tables) -> bool;
 
 const FORGERIES: [(&str, Forge); 5] = [
@@ -198,7 +199,8 @@ fn forged_steps_are_named(node: &Node, copies: &Path, earlier: &Path) -> Result<
     Ok(())
 }
 
-/// Writes the ledger up to the first suitable transaction, changed; returns its seqno.
+/// Copies the ledger up to and including the first transaction that `forge` applies to, and returns that transaction's
+/// sequence number.
 fn write_forged(entries: &[Entry], forge: Forge, copy: &Path) -> Result<Option<u64>> {
     std::fs::create_dir_all(copy)?;
     for (at, entry) in entries.iter().enumerate().skip(1) {

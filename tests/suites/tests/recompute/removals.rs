@@ -1,4 +1,4 @@
-//! Removed drafts and deleted secrets, and forgeries of them.
+//! Audits the removal of drafts and the deletion of secrets, including forged removals.
 
 use serde_json::{Value, json};
 use suites::{Consortium, KeyFolder, Node, Settings, chunks, forge::Tables, scratch};
@@ -32,7 +32,7 @@ async fn removals_by_others_are_named() -> Result<()> {
             .await?
             .expect_status(200)?;
     }
-    // The last signature covers the removals.
+    // Have the members sign the state digest, so that the last signature covers the removals.
     consortium.activate(&node.api(None)?).await?;
     node.kill()?;
     recompute(&node.ledger(), &["--ids"])?.succeeded("recompute.mjs")?;
@@ -64,7 +64,7 @@ fn a_draft(tables: &mut Tables) -> Option<String> {
     Some("public:contracts[c]".into())
 }
 
-/// Replaces the member who deleted a secret.
+/// Replaces the ID of the member that deleted a secret.
 fn a_secret(tables: &mut Tables) -> Option<String> {
     change(tables, DELETED, "id")?;
     Some("_s of contract c".into())

@@ -1,13 +1,13 @@
-//! Variants of the shipped constitution, in which another function wraps one of its functions.
+//! Variants of the default constitution, each of which wraps one of its exported functions.
 
-/// Replacement of an exported function: its name, the new name of the original, and the new code.
+/// Replaces the exported function `of` with the code in `text`. The original function is renamed to `original`.
 struct Change {
     of: &'static str,
     text: &'static str,
 }
 
 const CHANGES: [Change; 5] = [
-    // Accepts with a majority of the active members, without special roles.
+    // Accepts a proposal with a majority of the active members, ignoring special roles.
     Change {
         of: "resolve",
         text: r#"
@@ -20,7 +20,7 @@ export function resolve(proposal, proposerId, votes) {
   return yes * 2 > active ? "Accepted" : votes.length === active ? "Rejected" : "Open";
 }"#,
     },
-    // Decides by time and by chance.
+    // Resolves proposals based on the time and on random numbers.
     Change {
         of: "resolve",
         text: r#"
@@ -30,7 +30,7 @@ export function resolve(proposal, proposerId, votes, proposalId) {
   return original(proposal, proposerId, votes, proposalId);
 }"#,
     },
-    // Some proposals fail after writing, and some never end.
+    // Makes some proposals fail after writing, and others never terminate.
     Change {
         of: "apply",
         text: r#"
@@ -42,7 +42,7 @@ export function apply(proposal, proposalId) {
   if (Date.now() % 11000 === 0) for (;;) {}
 }"#,
     },
-    // Writes everything that is visible to scripts to a new table each time.
+    // Writes everything that scripts can observe to a new table for each proposal.
     Change {
         of: "apply",
         text: r#"
@@ -63,7 +63,7 @@ export function apply(proposal, proposalId) {
   original(proposal, proposalId);
 }"#,
     },
-    // Members other than the proposer must wait for a given time.
+    // Occasionally rejects a valid proposal, based on the time and on random numbers.
     Change {
         of: "validate",
         text: r#"
@@ -74,10 +74,10 @@ export function validate(input) {
     },
 ];
 
-/// Number of variants.
+/// Number of constitution variants.
 pub const COUNT: usize = CHANGES.len();
 
-/// Returns a variant of the shipped constitution.
+/// Returns the variant of the default constitution `shipped` that `number` selects.
 pub fn changed(shipped: &str, number: usize) -> String {
     let Change { of, text } = &CHANGES[number % COUNT];
     let renamed = shipped.replace(&format!("export function {of}("), "function original(");

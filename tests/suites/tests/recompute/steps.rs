@@ -1,4 +1,4 @@
-//! Random actions of members.
+//! Random governance steps taken by the members.
 
 use std::collections::BTreeMap;
 
@@ -12,11 +12,11 @@ use crate::recompute::{
     world::{Open, World},
 };
 
-/// Number of concurrently open proposals above which some are withdrawn.
+/// When more than this many proposals are open, some are withdrawn.
 const MANY_OPEN: usize = 10;
 
 impl World {
-    /// Makes further decisions.
+    /// Takes random steps until the history has grown by `decisions` decisions.
     pub async fn go_on(&mut self, decisions: usize) -> Result<()> {
         let until = self.told.decisions + decisions;
         while self.told.decisions < until {
@@ -25,7 +25,7 @@ impl World {
         Ok(())
     }
 
-    /// Votes until the service is open, which may take several proposals, depending on the constitution.
+    /// Votes until the service is open. Depending on the constitution, this may take several proposals.
     pub async fn open(&mut self) -> Result<()> {
         let threshold = action("set_recovery_threshold", &json!({"recovery_threshold": 1}));
         for _ in 0..20 {
@@ -40,7 +40,7 @@ impl World {
         Err("nobody could open the service".into())
     }
 
-    /// Votes until another constitution is accepted.
+    /// Votes until a different constitution is accepted.
     pub async fn change_the_rules(&mut self) -> Result<()> {
         for _ in 0..20 {
             let constitution = json!({"constitution": self.another_constitution()});
@@ -69,7 +69,7 @@ impl World {
         self.look_around().await
     }
 
-    // ---- Actions of members ----
+    // ---- Member actions ----
 
     async fn propose_something(&mut self) -> Result<()> {
         let Some(proposer) = self.active_member() else {
@@ -86,7 +86,7 @@ impl World {
         Ok(())
     }
 
-    /// Proposes actions with random arguments; returns the id if the proposal is open.
+    /// Proposes the named actions with random arguments. Returns the proposal ID if the proposal remains open.
     pub async fn propose(&mut self, proposer: &str, names: &[String]) -> Result<Option<String>> {
         let mut actions = Vec::new();
         for name in names {
@@ -123,7 +123,7 @@ impl World {
         Ok(self.open.iter().any(|open| open.id == id).then_some(id))
     }
 
-    /// Votes for a proposal as all active members until it is decided.
+    /// Has each active member vote on a proposal until it is resolved.
     pub async fn push(&mut self, id: &str) -> Result<()> {
         for member in self.active_members() {
             if !self.open.iter().any(|open| open.id == id) {
@@ -139,7 +139,7 @@ impl World {
         Ok(())
     }
 
-    /// Withdraws one proposal, and rejects another one of which a ballot fails.
+    /// Withdraws one proposal, and rejects a second proposal on which one ballot throws an error.
     pub async fn disagree(&mut self) -> Result<()> {
         let founders = self.founders();
         let document = arguments(self, "set_member_document")?;
@@ -160,8 +160,8 @@ impl World {
         Ok(())
     }
 
-    /// A unanimously accepted contract waits for a member who must confirm the state digest again, and is accepted
-    /// after that (D20).
+    /// Creates a unanimously approved contract that waits for the member `late` to acknowledge the state digest again,
+    /// and is accepted once it does (D20).
     pub async fn wait_for_a_member(&mut self, late: &str) -> Result<()> {
         let contract = arguments(self, "set_contract")?;
         let others: Vec<String> = self
@@ -183,8 +183,8 @@ impl World {
         self.acknowledge(late).await
     }
 
-    /// A unanimously accepted contract waits for an invited member. It remains open when that member activates, or is
-    /// accepted by the next vote after that member was removed.
+    /// Creates a unanimously approved contract that waits for an invited member. Either the member activates and the
+    /// proposal stays open, or the member is removed and the next vote accepts the proposal.
     pub async fn wait_for_a_newcomer(&mut self) -> Result<()> {
         let newcomer = self.newcomer_with(&json!({}))?;
         let id = crypto::Certificate::from_pem(newcomer["cert"].as_str().unwrap_or_default())?.id();
@@ -209,7 +209,8 @@ impl World {
         }
     }
 
-    /// Proposes as a random member and votes as all; returns the id if the proposal is still open.
+    /// Submits a proposal as a random active member, and has all active members vote for it. Returns the proposal ID if
+    /// it is still open.
     pub async fn pass(&mut self, actions: &[Value]) -> Result<Option<String>> {
         let Some(proposer) = self.active_member() else {
             return Ok(None);
@@ -307,7 +308,7 @@ impl World {
         self.acknowledge(&member).await
     }
 
-    /// Signs the state digest as a member.
+    /// Fetches the state digest and acknowledges it as `member`.
     pub async fn acknowledge(&mut self, member: &str) -> Result<()> {
         let digest = self
             .request(member, "state_digest", None, "")

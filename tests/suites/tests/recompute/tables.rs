@@ -1,5 +1,5 @@
-//! Which public tables may change without a decision of the members. Both audits are asked for each table that the sources of the
-//! service name, so neither can lack a new one.
+//! Checks which public tables can change without a governance decision. Both audits are tested against every table in
+//! the service's source code, so neither can miss a new table.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -11,8 +11,8 @@ use suites::{audit_report, open_service, repository};
 
 use crate::recompute::{Result, recompute};
 
-/// Tables that change without a decision of the members, and who writes them. A new table that is missing here must be one that
-/// both audits guard: [`audit::ungoverned_writes`] and `ungoverned-writes.mjs`.
+/// Tables that can change without a governance decision, grouped by who writes them. Any table not listed here must be
+/// guarded by both audits: [`audit::ungoverned_writes`] and `ungoverned-writes.mjs`.
 const FREE: [(&str, &[&str]); 6] = [
     (
         "nodes, when they join, start and renew certificates and secrets",
@@ -76,7 +76,7 @@ const FREE: [(&str, &[&str]); 6] = [
     ),
 ];
 
-/// Tables whose records are judged by `cgs audit report` alone.
+/// Tables whose records only `cgs audit report` verifies.
 const JUDGED_ONCE: [&str; 6] = [
     "public:ccf.gov.nodes.endorsed_certificates",
     "public:ccf.internal.signatures",
@@ -86,7 +86,7 @@ const JUDGED_ONCE: [&str; 6] = [
     "public:scoped_events-",
 ];
 
-/// The crates whose constants name tables.
+/// The crates that define table name constants.
 const CRATES: [&str; 5] = [
     "crates/ledger",
     "service/governance",
@@ -138,7 +138,7 @@ fn seqnos(found: &Value) -> BTreeSet<u64> {
         .collect()
 }
 
-/// Returns the names of all tables in string literals of the service.
+/// Returns every public table name that appears as a string literal in the service's source code.
 fn named_in_sources() -> Result<BTreeSet<String>> {
     let mut names = BTreeSet::new();
     for name in CRATES {
@@ -161,7 +161,7 @@ fn collect(place: &Path, names: &mut BTreeSet<String>) -> Result<()> {
             continue;
         }
         let text = std::fs::read_to_string(&path)?;
-        // Tests in a file follow the product code, and have tables of their own.
+        // Skip the unit tests at the end of the file, which define their own tables.
         let text = text.split("#[cfg(test)]").next().unwrap_or_default();
         let literals = text
             .split("\"public:")
@@ -173,7 +173,8 @@ fn collect(place: &Path, names: &mut BTreeSet<String>) -> Result<()> {
     Ok(())
 }
 
-/// Adds a transaction for each table, which writes a record to it and does nothing else. Returns the seqno of the first one.
+/// Copies the ledger and appends one transaction per table, which only writes a record to that table. Returns the
+/// sequence number of the first appended transaction.
 fn forge(entries: &[Entry], tables: &[String], copy: &Path) -> Result<u64> {
     let last = entries.last().ok_or("an empty ledger")?;
     let mut chunk: Vec<u8> = [0; 8]

@@ -1,5 +1,5 @@
-//! The removal of a member by all others, which took thirty days, and forgeries of its times. The ledger is that of the suite
-//! `years`, whose clock moves.
+//! Audits a member's removal by all other members after the 30-day waiting period, and forgeries of its timestamps. The
+//! ledger comes from the `years` suite, which advances the clock.
 
 use std::process::Command;
 
@@ -42,7 +42,7 @@ fn d43_a_removal_after_thirty_days_is_recomputed() -> Result<()> {
     Ok(())
 }
 
-/// Has the removal take effect a day before its time.
+/// Forges the record so that the removal takes effect a day before the waiting period ends.
 fn too_early(tables: &mut Tables) -> Option<String> {
     let until = change(tables, |wait| {
         let until = wait["until"].as_i64()?;
@@ -52,7 +52,7 @@ fn too_early(tables: &mut Tables) -> Option<String> {
     until.map(|_| "public:ccf.gov.proposals_info".into())
 }
 
-/// Has the decision wait for a day less.
+/// Forges the record so that the waiting period is one day shorter.
 fn shorter(tables: &mut Tables) -> Option<String> {
     let until = change(tables, |wait| {
         let until = wait["until"].as_i64()?;

@@ -1,4 +1,4 @@
-//! A consortium with random decisions.
+//! A simulated consortium that makes random governance decisions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,15 +8,15 @@ use suites::{API_VERSION, Answer, Api, Dice, KeyFolder, Member, Node};
 
 use crate::recompute::{Result, ballots, deck::Deck, rules};
 
-/// Time of the first request; each later one is some seconds after the previous one.
+/// Unix timestamp of the first request. Each later request is up to a few seconds after the previous request.
 const BEGINNING: i64 = 1_700_000_000;
-/// Number of retries while the node is overloaded, and the delay between them.
+/// Maximum number of attempts while the node is overloaded. `PAUSE` is the delay between attempts.
 const TRIES: u32 = 20;
 const PAUSE: Duration = Duration::from_millis(500);
 /// Maximum number of members in addition to the founders.
 const MOST_NEWCOMERS: usize = 4;
 
-/// The state of one history.
+/// The state of one randomly generated governance history.
 pub struct World {
     pub dice: Dice,
     pub service_certificate: String,
@@ -27,19 +27,18 @@ pub struct World {
     pub clock: i64,
     pub shipped: String,
     pub rules: usize,
-    /// All former, current and invited members, by id.
+    /// All former, current and invited members, keyed by member ID.
     pub known: BTreeMap<String, Member>,
     pub founders: Vec<String>,
     pub statuses: BTreeMap<String, String>,
     pub open: Vec<Open>,
-    /// Accepted contracts.
+    /// IDs of the accepted contracts.
     pub contracts: Vec<String>,
     pub names: Deck<String>,
     pub ballots: Deck<String>,
     pub told: Told,
 }
 
-/// An open proposal.
 pub struct Open {
     pub id: String,
     pub proposer: String,
@@ -48,7 +47,7 @@ pub struct Open {
     pub contracts: Vec<String>,
 }
 
-/// Statistics of a history.
+/// Statistics about a generated governance history.
 #[derive(Default)]
 pub struct Told {
     /// Number of requests that made or prepared a decision.
@@ -61,7 +60,7 @@ pub struct Told {
 }
 
 impl World {
-    /// Starts a service with three members, not activated yet.
+    /// Creates the state for a new service whose three founding members are not yet active.
     pub async fn found(dice: Dice, keys: KeyFolder, node: &Node) -> Result<Self> {
         let api = node.api(None)?;
         let shipped = api.get(&format!("/gov/service/constitution?{API_VERSION}")).await?.body;
@@ -117,7 +116,7 @@ impl World {
             _ => format!("state-digests/{member}:ack"),
         };
         let path = format!("/gov/members/{path}?{API_VERSION}");
-        // An overloaded machine makes no decision, and reports it.
+        // Retry on 503, which an overloaded node returns without making a decision.
         for _ in 0..TRIES {
             let answer = self.api.post_signed(&path, message.clone()).await?;
             if answer.status != 503 {
@@ -128,8 +127,8 @@ impl World {
         self.api.post_signed(&path, message).await
     }
 
-    /// Returns the state of the proposal if the request succeeded. A request may be rejected, but the service must not
-    /// fail.
+    /// Counts a response in the statistics, and returns the proposal state if the request succeeded. A rejected request
+    /// is acceptable, but a server error is not.
     pub fn took(&mut self, answer: Answer) -> Result<Option<Value>> {
         match answer.status {
             200 => {
@@ -160,7 +159,7 @@ impl World {
         }
     }
 
-    /// Updates members, open proposals and the status of the service.
+    /// Refreshes the members, the open proposals and the service status from the node.
     pub async fn look_around(&mut self) -> Result<()> {
         let members = self
             .api
@@ -197,7 +196,8 @@ impl World {
 
     // ---- Members and contracts ----
 
-    /// Returns an accepted contract, mostly.
+    /// Returns the ID of an accepted contract. Returns a random contract ID occasionally, or if no contract is accepted
+    /// yet.
     pub fn accepted_contract(&mut self) -> String {
         match self.contracts.as_slice() {
             [] => self.new_contract(),
@@ -206,12 +206,12 @@ impl World {
         }
     }
 
-    /// Returns a contract that is probably not decided yet.
+    /// Returns a random contract ID that is probably not decided yet.
     pub fn new_contract(&mut self) -> String {
         format!("c{}", self.dice.below(60))
     }
 
-    /// Returns the initial members.
+    /// Returns the IDs of the founding members.
     pub fn founders(&self) -> Vec<String> {
         self.by_name(self.founders.clone())
     }
@@ -226,7 +226,7 @@ impl World {
         )
     }
 
-    /// Sorts members by name, since ids differ between runs with the same seed.
+    /// Sorts member IDs by member name, because the IDs differ between runs with the same seed.
     pub fn by_name(&self, mut members: Vec<String>) -> Vec<String> {
         members.sort_by_key(|id| self.known.get(id).map(|member| &member.name));
         members
@@ -257,8 +257,8 @@ impl World {
         Some((open.id.clone(), open.proposer.clone()))
     }
 
-    /// Returns a member other than a founder, or an unknown id. Includes the first founder, who could recover the
-    /// service, only with `founder_too` and rarely.
+    /// Returns the ID of a random non-founding member, or an unknown ID. If `founder_too` is set, occasionally returns
+    /// the first founder, who is able to recover the service.
     pub fn somebody(&mut self, founder_too: bool) -> String {
         if founder_too && self.dice.chance(5) {
             return self.founders()[0].clone();
@@ -277,7 +277,7 @@ impl World {
         }
     }
 
-    /// Returns member data with a role, or with none.
+    /// Returns random member data with either one special role or no role.
     pub fn roles(&mut self) -> Value {
         let choices = [
             json!({}),
@@ -289,7 +289,7 @@ impl World {
         self.dice.pick(&choices).clone()
     }
 
-    /// Returns arguments for a new or a former member.
+    /// Returns `set_member` arguments for a new or former member.
     pub fn newcomer(&mut self) -> Result<Value> {
         let roles = self.roles();
         self.newcomer_with(&roles)
@@ -326,7 +326,7 @@ impl World {
         Ok(id)
     }
 
-    /// Returns one of a few certificates that belong to no member.
+    /// Returns the PEM certificate with index `number` from a small set of certificates that belong to no member.
     pub fn certificate(&mut self, number: u64) -> Result<String> {
         let name = format!("other{number}");
         let file = self.keys.path().join(format!("{name}_cert.pem"));
@@ -345,7 +345,7 @@ impl World {
         Ok(crypto::Certificate::from_pem(&self.certificate(number)?)?.id())
     }
 
-    /// Returns the shipped constitution every other time, and its variants in turn.
+    /// Returns the next constitution, alternating between the default constitution and each of its variants in turn.
     pub fn another_constitution(&mut self) -> String {
         self.rules += 1;
         if self.rules.is_multiple_of(2) {
@@ -356,7 +356,7 @@ impl World {
     }
 }
 
-/// Returns the names of the actions of a constitution.
+/// Returns the names of the actions that a constitution defines.
 fn names_of_actions(constitution: &str) -> Vec<String> {
     let list = constitution
         .split_once("const ACTIONS = new Map([")

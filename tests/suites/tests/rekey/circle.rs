@@ -1,4 +1,4 @@
-//! A consortium whose members hold recovery shares.
+//! A test consortium whose members hold recovery shares.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -8,13 +8,13 @@ use suites::chunks::Entry;
 use suites::secrets::{Issued, Secrets, Share};
 use suites::{Api, Consortium, Member, Node, Result, Settings, action, read_ledger_with_ccf, run_with_ccf, scratch};
 
-/// Index of the recovery owner, who holds the complete secret.
+/// Index of the recovery owner, whose share is the complete secret.
 pub(crate) const OWNER: usize = 3;
 
-/// A service with three members who hold a share each, and a recovery owner.
+/// A service with one recovery owner and three members that each hold one share.
 pub(crate) struct Circle {
     pub(crate) consortium: Consortium,
-    /// Private encryption keys by member.
+    /// Private encryption keys, keyed by member ID.
     pub(crate) keys: BTreeMap<String, String>,
     pub(crate) node: Node,
 }
@@ -55,7 +55,7 @@ impl Circle {
         })
     }
 
-    /// Like [`Self::found`], with an open service.
+    /// Like [`Self::found`], but also opens the service.
     pub(crate) async fn open(name: &str) -> Result<Self> {
         let circle = Self::found(name).await?;
         circle.consortium.bring_to_life(&circle.node).await?;
@@ -70,7 +70,7 @@ impl Circle {
         self.node.api(None)
     }
 
-    /// Votes for a proposal until it is accepted.
+    /// Submits a proposal with a single action, and votes until it is accepted.
     pub(crate) async fn pass(&self, name: &str, arguments: Value) -> Result<()> {
         self.consortium
             .pass(&self.api()?, &[action(name, &arguments)])
@@ -102,12 +102,12 @@ impl Circle {
         issued.share(self.id(number), &self.keys[self.id(number)])
     }
 
-    /// Returns the latest secret, unwrapped by the recovery owner.
+    /// Unwraps the ledger secret of a share set with the recovery owner's share.
     pub(crate) fn owned(&self, issued: &Issued) -> Result<[u8; 32]> {
         issued.unwrap(&[self.share(issued, OWNER)?])
     }
 
-    /// Decrypts the complete ledger as the owner, and checks that no key is used twice with an initialisation vector.
+    /// Decrypts the whole ledger as the recovery owner, and checks that no (key, IV) pair is used twice.
     pub(crate) fn read_all(&self) -> Result<(Vec<Entry>, Secrets)> {
         let entries = self.entries()?;
         let secrets = Secrets::walk(&entries, self.owned(&Issued::last(&entries)?)?)?;

@@ -1,4 +1,4 @@
-//! Rekeys and recovery shares, checked with the ledger directory and the members' keys alone.
+//! Tests ledger rekeying and recovery shares, using only the ledger directory and the members' keys.
 
 mod circle;
 
@@ -57,7 +57,7 @@ async fn shares_lead_down_the_chain_over_rekeys_and_resumes() -> Result<()> {
         "one share is not enough"
     );
 
-    // Receipts from each period disclose the commit evidence of its secret.
+    // Each receipt discloses commit evidence derived from the ledger secret that was in use at the time.
     for id in &written {
         let receipt = circle
             .api()?
@@ -89,7 +89,7 @@ async fn a_removed_share_holder_cannot_decrypt_later_transactions() -> Result<()
     let path = format!("/gov/recovery/encrypted-shares/{removed}?{API_VERSION}");
     assert_eq!(circle.api()?.get(&path).await?.status, 404);
 
-    // The old shares together yield the old secret, which ends with the transaction that removed the member.
+    // The old shares together yield the old secret, which only decrypts transactions up to the member's removal.
     let known = old.unwrap(&[theirs.clone(), accomplice.clone()])?;
     for entry in &entries {
         assert_eq!(
@@ -100,7 +100,7 @@ async fn a_removed_share_holder_cannot_decrypt_later_transactions() -> Result<()
         );
     }
     assert!(seqno(&after)? > new.seqno && secrets.of(seqno(&after)?)? != known);
-    // They do not yield the new secret, not even together with a share of a remaining member.
+    // The old shares do not yield the new secret, even when combined with a remaining member's new share.
     let fresh = circle.share(&new, 1)?;
     for shares in [
         vec![theirs.clone()],
@@ -112,7 +112,8 @@ async fn a_removed_share_holder_cannot_decrypt_later_transactions() -> Result<()
     Ok(())
 }
 
-/// Checks the holders of new shares, and that the shares unwrap the secret of later transactions.
+/// Checks that exactly one new share set was issued to `holders` members, and that it unwraps the secret used for later
+/// transactions.
 async fn expect_fresh_shares(circle: &Circle, count: &mut usize, holders: usize, what: &str) -> Result<()> {
     let next = circle.write(&format!("after-{count}")).await?;
     let (entries, secrets) = circle.read_all()?;
@@ -190,7 +191,7 @@ async fn shares_are_issued_anew_whenever_holders_or_secrets_change() -> Result<(
     Ok(())
 }
 
-/// The effects of a proposal in one transaction.
+/// Checks how rekey actions combine within a single proposal, whose effects form one transaction.
 #[tokio::test]
 async fn a_proposal_rekeys_once_and_only_an_open_service() -> Result<()> {
     let circle = Circle::found("rekey-once").await?;
@@ -238,7 +239,7 @@ fn writes_chain(entry: &Entry) -> bool {
     tables.contains_key("public:ccf.internal.historical_encrypted_ledger_secret")
 }
 
-/// Concurrent rekeys and share refreshes, each decided by the vote of another member.
+/// Rekeys and share refreshes run concurrently, each resolved by a different member's vote.
 #[tokio::test]
 async fn shares_that_race_rekeys_unwrap_the_latest_secret() -> Result<()> {
     let circle = Circle::open("rekey-race").await?;
@@ -281,8 +282,8 @@ async fn shares_that_race_rekeys_unwrap_the_latest_secret() -> Result<()> {
     Ok(())
 }
 
-/// The host copies the disk of a running node immediately after a rekey, and continues both copies: with the same
-/// transaction ids, in the same view where possible, and each with its own rekeys.
+/// The host copies a running node's disk just after a rekey, and runs both copies. They use the same transaction IDs,
+/// in the same view where possible, and each performs its own rekeys.
 #[tokio::test]
 async fn copies_that_rekey_share_no_secret_from_then_on() -> Result<()> {
     let mut circle = Circle::open("rekey-copies").await?;
@@ -304,7 +305,7 @@ async fn copies_that_rekey_share_no_secret_from_then_on() -> Result<()> {
     circle.node.start().await?;
     circle.write("only-here").await?;
     circle.pass("trigger_ledger_rekey", Value::Null).await?;
-    // Up to the seqnos that the original has written since its restart.
+    // Write until the copy reaches the sequence numbers that the original has used since its restart.
     for number in 0..16 {
         circle.write(&format!("and-here-{number}")).await?;
     }
@@ -325,8 +326,8 @@ async fn copies_that_rekey_share_no_secret_from_then_on() -> Result<()> {
     Ok(())
 }
 
-/// The node is killed at random moments during rekeys and writes: every acknowledged write remains decryptable through
-/// the chain, whether or not the current rekey took effect.
+/// Kills the node at random moments during rekeys and writes. Every acknowledged write must remain decryptable through
+/// the chain of ledger secrets, whether or not the interrupted rekey took effect.
 #[tokio::test]
 async fn no_kill_around_a_rekey_loses_a_secret() -> Result<()> {
     let mut circle = Circle::open("rekey-kill").await?;

@@ -1,4 +1,4 @@
-//! The certificate authority of a contract, checked by strict verifiers.
+//! Checks certificates from a contract's CA with strict X.509 verifiers.
 
 use std::process::Command;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use suites::{Result, evidence, python, repository, run};
 
 use crate::releases::{CONTRACT, Stage};
 
-/// OpenSSL and Python can enforce RFC 5280 strictly; Python does so by default since 3.13.
+/// OpenSSL and Python can enforce RFC 5280 strictly. Python does so by default since version 3.13.
 #[tokio::test]
 async fn strict_verifiers_accept_the_certificates_of_clean_rooms() -> Result<()> {
     let stage = Stage::set("releases-authority").await?;

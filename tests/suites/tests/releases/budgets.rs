@@ -1,4 +1,4 @@
-//! Budgets and approved analyses over a real node and sidecar, and both audits of their ledger.
+//! Tests budgets and approved analyses with a real node and sidecar, and runs both audits on the resulting ledger.
 
 use std::{path::Path, process::Command};
 
@@ -43,7 +43,7 @@ async fn approve(apis: &[(Api, &str)], id: &str) -> Result<()> {
     Ok(())
 }
 
-/// Has the parties agree to more, and then to another contract, which goes on with what is left.
+/// Has the parties raise the budget, then replace the contract with a new one that carries over the remaining budget.
 async fn renew(stage: &Stage, parties: &Value, sidecar: &Sidecar) -> Result<()> {
     let charge = |amount: u32| json!({"amounts": {BUDGET: amount}});
     let more = json!({"contractId": "ours", "budgets": [{"name": BUDGET, "most": 2500}]});
@@ -164,7 +164,7 @@ async fn both_audits_name_a_forged_sum() -> Result<()> {
     Ok(())
 }
 
-/// An auditor has kept a copy, from which the ledger has to go on.
+/// Checks that an auditor's older copy of the ledger exposes the forgery, because the ledger must extend that copy.
 fn an_earlier_copy_tells(node: &Node, ledger: &Path, forged: &Path) -> Result<()> {
     for (of, code) in [(ledger, 0), (forged, 11)] {
         let mut verification = Command::new(cgs_binary());
@@ -176,7 +176,8 @@ fn an_earlier_copy_tells(node: &Node, ledger: &Path, forged: &Path) -> Result<()
     Ok(())
 }
 
-/// Changes the first charge as a holder of the keys would: sum and record agree with each other.
+/// Lowers the first charge as an attacker with the service's keys would, keeping the total consistent with the charge
+/// record.
 fn a_smaller_sum(tables: &mut Tables, claims: &mut Option<[u8; 32]>) -> Option<()> {
     let record = tables.get_mut(CHARGES)?.values_mut().next()?;
     let forged = String::from_utf8(record.clone()?)

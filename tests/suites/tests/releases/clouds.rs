@@ -1,4 +1,4 @@
-//! Clean rooms that sign in to clouds with the official client libraries.
+//! Tests clean rooms that authenticate to cloud providers with the official client libraries.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,10 +10,10 @@ use crate::releases::{CONTRACT, Stage};
 use crate::sidecar::place::Sidecar;
 
 const ISSUER: &str = "https://tokens.example/cgs";
-/// Google's name of the workload identity provider that trusts the issuer.
+/// Google's resource name for the workload identity provider that trusts the issuer.
 const POOL: &str = "https://iam.googleapis.com/projects/1/locations/global/workloadIdentityPools/p/providers/cgs";
 
-/// A clean room with the prerequisites of the three libraries.
+/// A clean room with the sidecar and token files that the Azure, AWS and Google libraries need.
 struct Room {
     sidecar: Sidecar,
     azure: PathBuf,
@@ -50,7 +50,7 @@ impl Room {
 }
 
 impl Stage {
-    /// Saves the current keys of the issuer.
+    /// Exports the issuer's current keys, and returns the path of the key set.
     fn publish(&self, name: &str) -> Result<PathBuf> {
         let profiles = self.node.directory().join("profiles");
         let site = self.node.directory().join(name);
@@ -64,8 +64,8 @@ impl Stage {
     }
 }
 
-/// Each cloud caches the issuer's keys. None ever rejects a clean room, since the next key is published before it
-/// signs.
+/// Each cloud caches the issuer's keys. No cloud ever rejects a clean room, because the next key is published before it
+/// is used for signing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn d23_clean_rooms_sign_in_to_three_clouds_through_a_rotation() -> Result<()> {
     let stage = Stage::set("releases-clouds").await?;
@@ -93,7 +93,7 @@ async fn d23_clean_rooms_sign_in_to_three_clouds_through_a_rotation() -> Result<
     let after = stage.publish("after")?;
     assert_eq!(room.sign_in(&after)?, all("key-1"));
 
-    // A shorter waiting time replaces the passage of time.
+    // Shorten the waiting time to simulate the passage of time.
     stage.vote("set_oidc_key_waiting_time", &json!({"seconds": 0})).await?;
     let both = json!({"azure": "key-1", "aws": "key-1", "google": "key-2"});
     assert_eq!(

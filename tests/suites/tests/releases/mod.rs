@@ -1,4 +1,4 @@
-//! Usability of released tokens, secrets and certificates, and the end of releases.
+//! Tests that released tokens, secrets and certificates are usable, and that key releases can be stopped.
 
 mod authority;
 mod budgets;
@@ -12,10 +12,10 @@ mod withdrawal;
 use serde_json::Value;
 use suites::{CleanRoom, Consortium, KeyFolder, Node, Result, Settings, action, scratch};
 
-/// The contract of all releases in this suite.
+/// ID of the contract under which this suite's key releases happen.
 const CONTRACT: &str = "joint";
 
-/// An open service with a contract, and a clean room that meets its policy.
+/// An open service with a contract and a clean room that satisfies the contract's policy.
 struct Stage {
     node: Node,
     consortium: Consortium,
@@ -27,7 +27,7 @@ impl Stage {
         let directory = scratch(name)?;
         let keys = KeyFolder::generate(&directory.join("keys"))?;
         let consortium = Consortium::of(&keys)?;
-        // All clean rooms have the same evidence, and their rate must not be limited.
+        // All test clean rooms present the same evidence, so raise the rate limit to avoid throttling them.
         let settings = Settings {
             releases_per_second: Some(1_000_000),
             ..Settings::on_free_port()?
@@ -47,7 +47,7 @@ impl Stage {
             .map(drop)
     }
 
-    /// Generates the issuer's key that was voted for.
+    /// Generates the OIDC issuer key that the members approved.
     async fn make_key(&self) -> Result<Value> {
         let member = self.node.api(Some(self.consortium.first()))?;
         member

@@ -1,4 +1,4 @@
-//! Two independent relying parties, each of which discovers the issuer, fetches its keys and verifies tokens.
+//! Two independent OIDC relying parties. Each discovers the issuer, fetches its keys and verifies tokens.
 
 use std::path::Path;
 use std::process::Command;
@@ -6,16 +6,16 @@ use std::process::Command;
 use serde_json::Value;
 use suites::{Result, python, repository, run};
 
-/// Result of a token verification.
+/// The outcome of verifying a token.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// The token is valid.
     Accepted { subject: String, key: String },
-    /// The token is rejected for this reason.
+    /// The token was rejected, with the given reason.
     Refused(String),
 }
 
-/// Returns the common result of the Python packages `authlib` and `PyJWT`. Neither caches anything between calls.
+/// Verifies a token with the Python packages `authlib` and `PyJWT`, and returns the verdict on which both agree.
+/// Neither package caches anything between calls.
 pub(crate) fn judge(issuer: &str, certificate: &Path, audience: &str, token: &str) -> Result<Verdict> {
     let mut command = Command::new(python());
     command.arg(repository().join("tests/interop/relying_party.py"));

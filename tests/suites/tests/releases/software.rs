@@ -1,4 +1,5 @@
-//! Software that is admitted by the signature of its maker, from the vote on a ledger to the audits; and how one party stops it.
+//! Tests admitting software by its publisher's signature, from the vote to trust a transparency ledger through to the
+//! audits. Also tests how a single party can block that software.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -16,7 +17,7 @@ use crate::sidecar::place::Sidecar;
 const FEED: &str = "helio/room";
 const LEDGER: &str = "ledger.example";
 
-/// The maker of the software, and a ledger.
+/// A software publisher and the transparency ledger that registers its statements.
 struct Maker {
     publisher: Publisher,
     ledger: Ledger,
@@ -33,24 +34,24 @@ impl Maker {
         })
     }
 
-    /// Returns the signed release of a version.
+    /// Returns the publisher's signed statement for a software version.
     fn sign(&self, feed: &str, svn: u64) -> Result<Vec<u8>> {
         let digest = &self.digest;
         Ok(self.publisher.sign(Release { feed, svn, digest })?)
     }
 
-    /// Returns the same, registered by the ledger.
+    /// Returns the signed statement for version `svn`, registered with the transparency ledger.
     fn release(&self, svn: u64) -> Result<Vec<u8>> {
         Ok(self.ledger.register(&self.sign(FEED, svn)?)?)
     }
 }
 
-/// A contract of Ada and Birch with a secret, and the maker of the software that its clean room runs.
+/// A contract between Ada and Birch with one secret, and the publisher of the software that its clean room runs.
 struct Scene {
     stage: Stage,
     maker: Maker,
     secret: String,
-    /// The signed release of version 7.
+    /// Path of the signed statement for version 7.
     file: String,
 }
 
@@ -83,14 +84,15 @@ impl Scene {
         })
     }
 
-    /// Runs `cgs` as Ada, and returns its JSON.
+    /// Runs `cgs` as Ada, and returns the JSON output.
     fn told(&self, arguments: &[&str]) -> Result<Value> {
         let arguments = [arguments, &["--output", "json"]].concat();
         let said = cgs(&self.stage.node.directory().join("cli"), &arguments)?.succeeded(&arguments.join(" "))?;
         Ok(serde_json::from_str(&said)?)
     }
 
-    /// Ada proposes the ledger, and a policy with the signed release; the others vote.
+    /// Ada proposes trusting the transparency ledger and a policy based on the signed statement. The other members then
+    /// vote for both proposals.
     async fn agree(&self) -> Result<()> {
         let keys = self.stage.node.directory().join("keys.cbor").display().to_string();
         let trust = ["software", "trust", LEDGER, "--keys", &keys, "--vote"];
@@ -106,7 +108,7 @@ impl Scene {
         Ok(())
     }
 
-    /// Asks for the secret with a signed release; returns the value, or the refusal.
+    /// Requests the secret with a signed software statement. Returns the secret's value, or the error code and message.
     async fn ask(&self, statement: &[u8]) -> Result<String> {
         let room = &self.stage.room;
         let mut request = room.request();
@@ -120,7 +122,7 @@ impl Scene {
         Ok(format!("{} {}", error["code"], error["message"]))
     }
 
-    /// Proposes an action as a member; returns the state of the proposal.
+    /// Proposes an action as the member at index `member`, and returns the proposal's state.
     async fn propose(&self, member: usize, name: &str, args: &Value) -> Result<Value> {
         let api = self.stage.node.api(None)?;
         let proposed = self
@@ -131,7 +133,7 @@ impl Scene {
         Ok(proposed.json()?["proposalState"].clone())
     }
 
-    /// Each check refuses what is for it.
+    /// Checks that each kind of invalid software statement is rejected with the matching error.
     async fn check_refusals(&self) -> Result<()> {
         let maker = &self.maker;
         let mut changed = maker.release(7)?;
@@ -157,7 +159,8 @@ impl Scene {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn software_is_admitted_by_its_maker_until_a_party_stops_it() -> Result<()> {
     let mut scene = Scene::set().await?;
-    // The policy names the digest so far, so a clean room need not say that it runs version 9.
+    // The policy still admits software by digest, so a clean room need not disclose that it runs version 9. Withdrawing
+    // by version number alone therefore fails.
     let withdraw = [
         "software",
         "withdraw",
@@ -190,7 +193,7 @@ async fn software_is_admitted_by_its_maker_until_a_party_stops_it() -> Result<()
     ];
     assert_eq!(scene.told(&explain)?["policy"]["met"], true);
 
-    // Birch has new releases wait for a vote; a stranger cannot.
+    // Birch can require a vote on each new software version. A member that is not a party cannot.
     let ours = json!({"contractId": "ours"});
     assert_eq!(scene.propose(2, "hold_software", &ours).await?, "Rejected");
     assert_eq!(scene.propose(1, "hold_software", &ours).await?, "Accepted");
@@ -209,7 +212,7 @@ async fn software_is_admitted_by_its_maker_until_a_party_stops_it() -> Result<()
     );
     assert_eq!(inbox["value"], json!(news));
 
-    // Ada withdraws version 7, and a clean room that runs it gets nothing from then on.
+    // Ada withdraws version 7, after which a clean room that runs it receives nothing.
     let options = ["--contract", "ours", "--software-statement", &scene.file];
     let sidecar = Sidecar::start(&scene.stage.node, "software", &options)?;
     let secret = format!("/secrets/{}", scene.secret);
@@ -226,7 +229,7 @@ async fn software_is_admitted_by_its_maker_until_a_party_stops_it() -> Result<()
         let refused = sidecar.send(method, path, &json!({"rows": 1}))?.json(403)?;
         assert_eq!(refused["error"]["code"], "SoftwareWithdrawn", "{path}");
     }
-    // Version 8 is the same program.
+    // Version 8 has the same digest as the withdrawn version, so it is rejected too.
     let again = scene.ask(&version_8).await?;
     assert!(again.contains("SoftwareWithdrawn"), "{again}");
     let listed = scene.told(&["software", "list", "ours"])?;
@@ -237,7 +240,7 @@ async fn software_is_admitted_by_its_maker_until_a_party_stops_it() -> Result<()
     audit(&scene.stage.node)
 }
 
-/// Has both audits look which software was given something.
+/// Runs both audits, which check the software that received each key release.
 fn audit(node: &Node) -> Result<()> {
     let ledger = node.ledger();
     recompute(&ledger, &[])?.succeeded("recompute.mjs")?;

@@ -1,4 +1,4 @@
-//! A contract with terms from its draft to its renewal, over a real node; both audits repeat it from the ledger.
+//! Tests a contract with terms from draft to renewal on a real node, and replays it from the ledger with both audits.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -7,7 +7,7 @@ use suites::{Api, CleanRoom, Consortium, Node, Result, action, audit_report, rec
 
 use crate::releases::Stage;
 
-/// Votes for a proposal of the first member as the first two, who are the parties.
+/// Submits a proposal as the first member, and votes for it as the first two members, which are the contract's parties.
 pub(super) async fn decide(consortium: &Consortium, api: &Api, actions: &[Value]) -> Result<()> {
     let proposal = consortium.propose(api, 0, actions).await?.json()?;
     assert_eq!(proposal["proposalState"], "Open", "{proposal}");
@@ -43,7 +43,7 @@ pub(super) async fn agree(stage: &Stage, id: &str, terms: &Value) -> Result<()> 
     decide(&stage.consortium, &api, &actions).await
 }
 
-/// Asks for a secret; returns the code of the refusal, or the value.
+/// Requests a secret as the clean room. Returns the secret's value, or the error code if the request is rejected.
 async fn ask(room: &CleanRoom, api: &Api, contract: &str, secret: &str) -> Result<String> {
     let answer = api
         .post_json(&format!("/app/contracts/{contract}/secrets/{secret}"), &room.request())
@@ -109,7 +109,7 @@ async fn terms_are_enforced_from_the_draft_to_the_renewal() -> Result<()> {
     audit(&stage.node, "extend the contract")
 }
 
-/// Returns a time in some seconds, as terms have it.
+/// Returns the time `seconds` from now, in the RFC 3339 format that contract terms use.
 fn in_seconds(seconds: u64) -> Result<String> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
     let time = rcgen::date_time_ymd(1970, 1, 1) + now + Duration::from_secs(seconds);
@@ -118,7 +118,7 @@ fn in_seconds(seconds: u64) -> Result<String> {
     Ok(format!("{date}T{hour:02}:{minute:02}:{second:02}Z"))
 }
 
-/// The answer to a release can get lost, and the next program can wait for its date.
+/// A key release can be retried if its response is lost, and a replacement workload can be scheduled for a later date.
 #[tokio::test]
 async fn releases_are_repeated_and_programs_replaced_at_their_date() -> Result<()> {
     let mut stage = Stage::set("releases-dates").await?;
@@ -141,7 +141,7 @@ async fn releases_are_repeated_and_programs_replaced_at_their_date() -> Result<(
         .expect_status(200)?;
     let secret = format!("{}_key", ada.id);
     let mut request = room.request();
-    // The last one is that of a program that has started again.
+    // The last request ID comes from a workload that has restarted.
     for id in ["5e", "5e", "6f"] {
         request["requestId"] = id.repeat(16).into();
         let answer = anybody
@@ -184,7 +184,7 @@ async fn releases_are_repeated_and_programs_replaced_at_their_date() -> Result<(
     )
 }
 
-/// Has both audits repeat the decisions, and the report check the releases.
+/// Replays the decisions with both audits, and checks that the report verifies the key releases and contains `says`.
 fn audit(node: &Node, says: &str) -> Result<()> {
     let ledger = node.ledger();
     recompute(&ledger, &["--ids"])?.succeeded("recompute.mjs")?;

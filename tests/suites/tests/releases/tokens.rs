@@ -1,4 +1,4 @@
-//! ID tokens and their relying parties.
+//! Tests ID tokens against relying parties.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -11,12 +11,12 @@ use crate::releases::{CONTRACT, Stage};
 const AUDIENCE: &str = "api://AzureADTokenExchange";
 
 impl Stage {
-    /// Returns the URL under which the node itself serves the issuer's documents.
+    /// Returns the URL at which the node serves the OIDC issuer documents.
     fn issuer(&self) -> String {
         format!("{}/app/oidc", self.node.url())
     }
 
-    /// Requests a token that is valid from `from` to `to`, in seconds from now.
+    /// Requests a token that is valid from `from` until `to`, both in seconds relative to now.
     async fn token(&self, from: i64, to: i64) -> Result<String> {
         let now = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs())?;
         let times = format!("iat={0}&nbf={0}&exp={1}", now + from, now + to);
@@ -42,7 +42,7 @@ impl Stage {
     }
 }
 
-/// Discovery, keys and tokens as seen by relying parties: before, during and after a key rotation.
+/// Checks discovery, keys and tokens from the relying parties' point of view before, during and after a key rotation.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn d23_relying_parties_verify_tokens_through_a_rotation() -> Result<()> {
     let stage = Stage::set("releases-tokens").await?;
@@ -54,7 +54,7 @@ async fn d23_relying_parties_verify_tokens_through_a_rotation() -> Result<()> {
     let before = stage.token(0, 300).await?;
     let first = stage.key_of(&before)?;
 
-    // The new key was voted for but not generated: the old one remains in use.
+    // The new key is approved but not yet generated, so the old key remains in use.
     stage.vote("oidc_issuer_enable_rotate_signing_key", &json!({})).await?;
     assert_eq!(stage.key_of(&before)?, first);
     let meanwhile = stage.token(0, 300).await?;
@@ -86,7 +86,7 @@ async fn refuse_what_is_not_theirs(stage: &Stage, token: &str) -> Result<()> {
     Ok(())
 }
 
-/// The voted validity applies to the next token (D24).
+/// A maximum token lifetime set by vote applies from the next token onwards (D24).
 #[tokio::test]
 async fn d24_a_vote_bounds_how_long_tokens_are_valid() -> Result<()> {
     let stage = Stage::set("releases-lifetime").await?;

@@ -1,4 +1,4 @@
-//! A member withdraws consent during concurrent requests of many clean rooms.
+//! Tests a member withdrawing consent while many clean rooms send concurrent requests.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,25 +14,25 @@ use tokio::task::JoinSet;
 use crate::releases::{CONTRACT, Stage};
 
 const ROOMS: usize = 64;
-/// Number of releases before the withdrawal.
+/// Number of key releases to wait for before withdrawing consent.
 const RELEASES: usize = 10 * ROOMS;
 const SECRET: &str = "the key to the data";
 
-/// Shared state of all clean rooms.
+/// State shared by all clean rooms in the test.
 #[derive(Default)]
 struct Course {
     releases: AtomicUsize,
-    /// Set after the response to the withdrawal.
+    /// Set once the service has responded to the consent withdrawal.
     is_withdrawn: AtomicBool,
 }
 
-/// A clean room that requests the secret and the consent in turn, until both are rejected.
+/// A clean room that alternately requests the secret and checks consent, until both are denied.
 struct Asking {
     api: Api,
     room: Arc<CleanRoom>,
     secret: String,
     course: Arc<Course>,
-    /// Transactions that released a secret, and a consent.
+    /// Sequence numbers of the transactions that released the secret (first list) and confirmed consent (second list).
     granted: (Vec<u64>, Vec<u64>),
 }
 
@@ -58,8 +58,8 @@ impl Asking {
         }
     }
 
-    /// Returns the response and its transaction, or `None` after the withdrawal. Requests sent after the response to
-    /// the withdrawal must be rejected.
+    /// Returns the response's sequence number and body, or `None` if the contract is disabled. Asserts that no request
+    /// is granted if it was sent after the withdrawal was acknowledged.
     async fn ask(&self, path: &str) -> Result<Option<(u64, Value)>> {
         let is_late = self.course.is_withdrawn.load(Ordering::SeqCst);
         let answer = self.api.post_json(path, &self.room.request()).await?;
@@ -87,7 +87,7 @@ fn seqno(transaction: Option<&str>) -> Result<u64> {
     Ok(seqno.parse()?)
 }
 
-/// No release has a transaction after the withdrawal; each of them is listed, and has a receipt.
+/// No key release has a later transaction than the withdrawal. Every release is listed and has a receipt.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn d33_a_withdrawal_ends_all_releases_at_once() -> Result<()> {
     let stage = Stage::set("releases-withdrawal").await?;
@@ -147,7 +147,8 @@ async fn d33_a_withdrawal_ends_all_releases_at_once() -> Result<()> {
     check_records(&stage, &member, &released).await
 }
 
-/// Checks that exactly the releases are listed, and each record has a receipt that CCF's package verifies.
+/// Checks that the service lists exactly the key releases in `released`, and that CCF's Python package verifies each
+/// record's receipt.
 async fn check_records(stage: &Stage, member: &Api, released: &[u64]) -> Result<()> {
     let records = listed(member).await?;
     let secrets = records.iter().filter(|(_, record)| record["kind"] == "secret");
@@ -164,7 +165,7 @@ async fn check_records(stage: &Stage, member: &Api, released: &[u64]) -> Result<
     Ok(())
 }
 
-/// Returns the records of releases by seqno.
+/// Returns the key release records, keyed by sequence number.
 async fn listed(member: &Api) -> Result<BTreeMap<u64, Value>> {
     let mut records = BTreeMap::new();
     let mut next = Some(format!(
@@ -184,7 +185,8 @@ async fn listed(member: &Api) -> Result<BTreeMap<u64, Value>> {
     Ok(records)
 }
 
-/// Saves the receipt of the transaction that recorded a release, whose claims digest must be that of the record.
+/// Saves the receipt of the transaction that recorded a key release, after checking that its claims digest matches the
+/// record.
 async fn keep_receipt(member: &Api, mut record: Value, folder: &Path) -> Result<()> {
     let members = record.as_object_mut().ok_or("a record is an object")?;
     members.shift_remove("seqno");

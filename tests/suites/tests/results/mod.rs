@@ -1,4 +1,5 @@
-//! Terms about what leaves: results only after their approval, and the text of a sealed contract never.
+//! Tests contract terms that restrict disclosure. Results leave a clean room only after approval, and the text of a
+//! sealed contract is never exposed.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -19,14 +20,14 @@ const REASON: &str = "row seventeen names a patient by his surname";
 const EVENT: &str = "step seven saw the patient of bed twelve";
 const RESULT: &str = "0.25,-1.5,0.125 are the weights of the adapter";
 
-/// A service with three members, of whom hospital and model owner are the parties of a contract.
+/// A three-member service in which the hospital and the model owner are the parties to a contract.
 struct Stage {
     directory: PathBuf,
     node: Node,
     consortium: Consortium,
 }
 
-/// Profiles of the members, in their order.
+/// Profile names, in the same order as the consortium's members.
 const PROFILES: [&str; 3] = ["hospital", "owner", "bank"];
 
 impl Stage {
@@ -68,7 +69,7 @@ impl Stage {
         self.file(name).display().to_string()
     }
 
-    /// Runs a command as a member.
+    /// Runs a `cgs` command with the given profile, without checking its exit code.
     fn ask(&self, profile: &str, arguments: &[&str]) -> Result<Finished> {
         cgs(&self.file("profiles"), &[&["--profile", profile], arguments].concat())
     }
@@ -77,7 +78,7 @@ impl Stage {
         self.ask(profile, arguments)?.succeeded(&arguments.join(" "))
     }
 
-    /// Runs a command that must fail with this text.
+    /// Runs a command that must fail with `text` in its error message.
     fn refuse(&self, profile: &str, arguments: &[&str], text: &str) -> Result<()> {
         let finished = self.ask(profile, arguments)?;
         assert!(
@@ -117,7 +118,7 @@ impl Stage {
             .map(drop)
     }
 
-    /// Announces a result and returns its id.
+    /// Submits a result from the clean room, and returns the result ID.
     fn submit(&self, room: &Sidecar, encrypted: &str) -> Result<String> {
         let file = self.write("adapter.csv", RESULT)?;
         let to = self.path(encrypted);
@@ -139,7 +140,7 @@ impl Stage {
         Ok(said["resultId"].as_str().ok_or("no id")?.to_owned())
     }
 
-    /// Returns everything that a member who is no party can read.
+    /// Returns the concatenated responses to everything that a member that is not a party can read.
     async fn public_answers(&self) -> Result<Vec<u8>> {
         let bank = self.node.api(Some(&self.consortium.members[2]))?;
         let mut answers = Vec::new();
@@ -213,7 +214,8 @@ async fn results_leave_after_their_approval_and_sealed_texts_never() -> Result<(
     audits_follow(&mut stage).await
 }
 
-/// Terms name who looks first, also of a contract that was accepted without it. Drafts under which nobody could are refused.
+/// Checks that terms can specify who reviews a result first, even if the contract was accepted without that term.
+/// Drafts under which no reviewer could go first are rejected.
 fn d44_a_recipient_looks_first(stage: &Stage, room: &Sidecar) -> Result<()> {
     let [hospital, owner] = [0, 1].map(|at| stage.consortium.members[at].id.as_str());
     let extend = ["contract", "extend", CONTRACT, "--first-reviewer", owner, "--vote"];
@@ -228,7 +230,7 @@ fn d44_a_recipient_looks_first(stage: &Stage, room: &Sidecar) -> Result<()> {
     assert_eq!(std::fs::read_to_string(&out)?, RESULT);
     stage.run("owner", &["result", "approve", CONTRACT, &id])?;
 
-    // Not the sealed text, which nobody else may find.
+    // Use different text from the sealed contract, because the sealed text must not appear anywhere else.
     let text = stage.write("both.txt", "the parties review the results of each other")?;
     let create = [
         "contract", "create", "both", "--file", &text, "--text", "--party", hospital, "--party", owner,
@@ -250,7 +252,7 @@ fn d44_a_recipient_looks_first(stage: &Stage, room: &Sidecar) -> Result<()> {
         .map(drop)
 }
 
-/// Lists and follows all steps from the first one.
+/// Checks that all result review steps can be listed and streamed from the beginning.
 async fn steps_are_listed(stage: &Stage) -> Result<()> {
     let member = stage.node.api(Some(&stage.consortium.members[0]))?;
     let path = format!("/app/contracts/{CONTRACT}/resultsteps?from_seqno=1");
@@ -278,7 +280,7 @@ async fn steps_are_listed(stage: &Stage) -> Result<()> {
     Ok(())
 }
 
-/// Searches ledger, snapshots, logs and public answers.
+/// Checks that no confidential content appears in the ledger, snapshots, logs or public responses.
 async fn nothing_leaks(stage: &Stage) -> Result<()> {
     let api = stage.node.api(None)?;
     stage
@@ -302,7 +304,7 @@ async fn nothing_leaks(stage: &Stage) -> Result<()> {
     Ok(())
 }
 
-/// Both auditors follow the steps, and name a forged approval.
+/// Checks that both audits replay the result review steps and detect a forged approval.
 async fn audits_follow(stage: &mut Stage) -> Result<()> {
     let keys = forger::Keys::steal(&stage.node)?;
     stage.node.stop().await?;
@@ -338,7 +340,7 @@ async fn audits_follow(stage: &mut Stage) -> Result<()> {
     Ok(())
 }
 
-/// Replaces the first approval by one that its reviewer has not signed.
+/// Replaces the first approval with one that the reviewer did not sign.
 fn an_approval(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
     let results = tables.get_mut(&format!("public:cgs.results-{CONTRACT}"))?;
     let value = results.values_mut().next()?;

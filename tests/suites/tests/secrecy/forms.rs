@@ -1,4 +1,4 @@
-//! Search for secrets in all encodings in which they could leak.
+//! Searches for secrets in every encoding in which they could leak.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -8,10 +8,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use suites::Result;
 
-/// Minimum length, since shorter texts match by chance.
+/// Minimum length of a searchable secret in bytes. Shorter secrets would match by chance.
 const SHORTEST: usize = 16;
 
-/// First bytes of private keys in PKCS#8 (RFC 5958): version, algorithm, curve. Public keys have no version.
+/// The leading bytes of PKCS#8 private keys (RFC 5958): version, algorithm and curve. Public keys do not match, because
+/// they have no version field.
 const BEGINNINGS: [(&str, &[u8]); 3] = [
     (
         "any RSA key",
@@ -27,13 +28,13 @@ const BEGINNINGS: [(&str, &[u8]); 3] = [
     ),
 ];
 
-/// Secrets that must not be found.
+/// Known secrets that must not appear in any file or response.
 pub struct Canaries {
     named: Vec<(String, Vec<u8>)>,
 }
 
 impl Canaries {
-    /// Creates the list with patterns that are always secret.
+    /// Creates a set that initially contains the prefixes of PKCS#8 private keys.
     pub fn new() -> Self {
         Self {
             named: BEGINNINGS
@@ -43,7 +44,6 @@ impl Canaries {
         }
     }
 
-    /// Adds a secret.
     pub fn add(&mut self, name: impl Into<String>, secret: impl AsRef<[u8]>) {
         let name = name.into();
         let secret = secret.as_ref().to_vec();
@@ -51,22 +51,22 @@ impl Canaries {
         self.named.push((name, secret));
     }
 
-    /// Adds a private key in PEM; only its private numbers are searched, regardless of the encoding around them.
+    /// Adds a PEM private key. Only a slice of the private key material is searched for, so the key is found regardless
+    /// of the structure around it.
     pub fn add_key(&mut self, name: impl Into<String>, pem: &str) -> Result<()> {
         let body: String = pem.lines().filter(|line| !line.starts_with('-')).collect();
         let der = base64::engine::general_purpose::STANDARD.decode(body)?;
-        // The private numbers are in the middle: after the header, and before an optional public key.
+        // The private key material is in the middle of the DER encoding, between the header and an optional public key.
         let middle = der.len() / 3;
         self.add(name, &der[middle..middle + SHORTEST]);
         Ok(())
     }
 
-    /// Returns the number of secrets.
     pub fn count(&self) -> usize {
         self.named.len()
     }
 
-    /// Returns the matches: name of the secret, encoding, and file.
+    /// Searches `places` for all secrets. Each match is described by the secret's name, its encoding and the file.
     pub fn find(&self, places: &BTreeMap<String, Vec<u8>>) -> Result<Vec<String>> {
         let forms: Vec<(String, Vec<u8>)> = self
             .named
@@ -92,7 +92,8 @@ impl Canaries {
     }
 }
 
-/// Returns a secret as bytes, hex digits, base64 at each alignment, and Rust's format of a byte list.
+/// Returns the encodings of a secret: raw bytes, hex, base64 at each alignment, and Rust's `Debug` format for a byte
+/// slice.
 fn forms(secret: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
     let list = format!("{secret:?}");
     let mut forms = vec![
@@ -104,7 +105,7 @@ fn forms(secret: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
     for shift in 0..3 {
         let shifted = [&vec![0; shift][..], secret].concat();
         for engine in [STANDARD_NO_PAD, URL_SAFE_NO_PAD] {
-            // The characters at both ends depend on the adjacent bytes.
+            // Drop the base64 characters at both ends, because they depend on the adjacent bytes.
             let text = engine.encode(&shifted).into_bytes();
             let start = if shift == 0 { 0 } else { shift + 1 };
             forms.push(("base64", text[start..text.len() - 1].to_vec()));
@@ -113,7 +114,7 @@ fn forms(secret: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
     forms
 }
 
-/// Reads all files below a directory.
+/// Recursively reads every file under `directory` into `places`, keyed by path.
 pub fn read_files(directory: &Path, places: &mut BTreeMap<String, Vec<u8>>) -> Result<()> {
     for entry in std::fs::read_dir(directory)? {
         let path: PathBuf = entry?.path();

@@ -1,7 +1,7 @@
-//! No secret is written to readable files or returned to unauthorised callers.
+//! Checks that no secret is written to a readable file or returned to an unauthorised caller.
 //!
-//! The suite uses known secrets wherever the service accepts or generates any, sends valid and invalid requests with
-//! full logging, and then searches all files and responses.
+//! The suite uses known secrets wherever the service accepts or generates one, sends valid and invalid requests with
+//! full logging enabled, and then searches all files and responses.
 
 pub mod forms;
 mod people;
@@ -22,7 +22,7 @@ const SOON: Duration = Duration::from_secs(60);
 
 #[tokio::test]
 async fn secrets_never_appear_in_files_or_responses() -> Result<()> {
-    // Raises the limit, so that a core dump would be possible if the node did not prevent it.
+    // Raise the core file size limit, so that only the node's own protection can prevent a core dump.
     let most = getrlimit(Resource::Core).maximum;
     setrlimit(
         Resource::Core,
@@ -92,7 +92,7 @@ pub(crate) async fn take_snapshot(world: &World, directory: &Path) -> Result<()>
     world.pass(&[action("trigger_snapshot", &Value::Null)]).await?;
     let asked = Instant::now();
     while asked.elapsed() < SOON {
-        // A snapshot is complete after its evidence is committed, which requires further transactions.
+        // A snapshot is only complete once its evidence is committed, which needs further transactions.
         let contract = format!("/app/contracts/s{}", asked.elapsed().as_millis());
         world
             .member()?
@@ -138,7 +138,8 @@ fn check_limits(node: &Node) -> Result<()> {
     Ok(())
 }
 
-/// Adds the private contents of the ledger, decrypted as in a disaster recovery. Returns the number of private keys.
+/// Decrypts the ledger as a disaster recovery would, and adds its private contents to `canaries`. Returns the number of
+/// private keys found.
 fn add_what_the_ledger_hides(world: &World, keys: &KeyFolder, canaries: &mut Canaries) -> Result<usize> {
     let entries = world.node.read_ledger()?;
     let secrets = Secrets::recover(&entries, &keys.share_key()?)?;
@@ -167,7 +168,7 @@ fn add_what_the_ledger_hides(world: &World, keys: &KeyFolder, canaries: &mut Can
     Ok(made)
 }
 
-/// Returns the first member's recovery share, as released by the service.
+/// Fetches and decrypts the first member's recovery share.
 pub(crate) async fn share(world: &World) -> Result<Vec<u8>> {
     use base64::Engine as _;
     let path = format!(

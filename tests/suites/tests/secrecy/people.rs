@@ -1,4 +1,5 @@
-//! Names and addresses of people: members and users read them, public data has digests, and they go with the person.
+//! Tests the handling of people's names and email addresses. Members and users can read them, public data contains only
+//! digests, and the values are deleted when the person is removed.
 
 use std::collections::BTreeMap;
 
@@ -13,12 +14,14 @@ const ANA: &str = "ana.canary@people.example";
 const NAME: &str = "Ana of the canary islands";
 const BOB: &str = "bob.canary@people.example";
 
-/// Returns a salt that can be searched for. With the salt, a digest can be compared with guessed values.
+/// Returns a deterministic salt, so that the test can search for it. A leaked salt would let an attacker check guessed
+/// values against the digest.
 fn salt_of(value: &str) -> [u8; 32] {
     crypto::sha256(format!("salt of {value}").as_bytes())
 }
 
-/// Makes the digest of a value, as the interface describes it.
+/// Computes the salted digest of a personal value as the API specifies. Returns the digest and the matching
+/// `personalData` entry.
 fn seal(kind: &str, id: &str, field: &str, value: &str) -> (Value, Value) {
     let salt = salt_of(value);
     let message = json!([kind, id, field, value]).to_string();
@@ -38,7 +41,7 @@ fn invite(id: &str, claim: &Value) -> Value {
     action("set_user_invitation_by_jwt_claims", &arguments)
 }
 
-/// Proposes an action, with personal values beside the signed request.
+/// Proposes an action, sending the personal values alongside the signed request instead of inside it.
 async fn propose(world: &World, action: &Value, values: &Value) -> Result<Answer> {
     let payload = json!({"actions": [action]}).to_string();
     let message = world.consortium.first().sign("proposal", None, payload.as_bytes())?;
@@ -86,7 +89,7 @@ async fn claims(world: &World) -> Result<Value> {
     Ok(invitation["claims"]["email"].clone())
 }
 
-/// Sends invalid requests, which are logged and often quoted in errors.
+/// Sends invalid requests, because their contents are logged and often quoted in error messages.
 async fn make_mistakes(world: &World) -> Result<()> {
     let (digest, value) = seal("invitation", "ana", "email", ANA);
     let (_, other) = seal("invitation", "ana", "email", BOB);
@@ -115,7 +118,7 @@ async fn make_mistakes(world: &World) -> Result<()> {
     Ok(())
 }
 
-/// Bob is invited, and the proposal is withdrawn.
+/// Proposes an invitation for Bob, then withdraws the proposal.
 async fn change_the_mind(world: &World) -> Result<()> {
     let (digest, value) = seal("invitation", "bob", "email", BOB);
     let proposed = propose(world, &invite("bob", &digest), &json!([value]))
@@ -139,7 +142,7 @@ async fn change_the_mind(world: &World) -> Result<()> {
     Ok(())
 }
 
-/// Ana is invited, accepts with her token, and becomes a user with a name.
+/// Invites Ana, who accepts with her token and becomes a named user.
 async fn take_in(world: &World) -> Result<Vec<String>> {
     let (digest, value) = seal("invitation", "ana", "email", ANA);
     let invited = pass(world, &invite("ana", &digest), &value).await?;
@@ -166,7 +169,7 @@ async fn take_in(world: &World) -> Result<Vec<String>> {
     Ok(vec![invited, added])
 }
 
-/// Returns what everybody can read about these proposals.
+/// Returns everything that an unauthenticated caller can read about these proposals.
 async fn public_answers(world: &World, proposals: &[String]) -> Result<Vec<u8>> {
     let api = world.node.api(None)?;
     let mut told = Vec::new();
@@ -208,7 +211,7 @@ async fn names_and_addresses_are_not_public_and_go_with_the_person() -> Result<(
     world.node.start().await?;
     assert_eq!(claims(&world).await?, json!([ANA]), "after a restart from a snapshot");
 
-    // Another machine recovers the service from the ledger alone.
+    // Recover the service on another machine, using only the ledger.
     let earlier = world.node.identity()?;
     world.node.kill()?;
     let old = world.node.directory().to_owned();
@@ -256,7 +259,7 @@ async fn names_and_addresses_are_not_public_and_go_with_the_person() -> Result<(
     audit(&world.node)
 }
 
-/// Both audits repeat the decisions, which depend on the digests alone.
+/// Replays the decisions with both audits. The decisions depend only on the digests, not on the personal values.
 fn audit(node: &Node) -> Result<()> {
     recompute(&node.ledger(), &["--ids"])?.succeeded("recompute.mjs")?;
     audit_report(&node.ledger(), &node.service_certificate(), &[])?

@@ -1,4 +1,4 @@
-//! Requests of all kinds, whose secrets are recorded for the search.
+//! Sends requests of every kind, and records the secrets involved so that the test can search for them.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -13,12 +13,12 @@ use crate::secrecy::share;
 
 const SECRETS: &str = "/app/contracts/c/secrets";
 
-/// Returns a recognisable, unique secret.
+/// Returns a recognisable secret that is unique to `whose`.
 pub fn value_of(whose: &str) -> String {
     format!("canary {}", hex::encode(crypto::sha256(whose.as_bytes())))
 }
 
-/// Stores a secret in each possible way.
+/// Stores a secret through each route that accepts one.
 pub async fn store(world: &World, canaries: &mut Canaries) -> Result<()> {
     let mut plant = |whose: &str| {
         canaries.add(format!("secret of the {whose}"), value_of(whose));
@@ -48,12 +48,12 @@ pub async fn store(world: &World, canaries: &mut Canaries) -> Result<()> {
         .await?
         .expect_status(200)?;
     canaries.add("recovery share", share(world).await?);
-    // A token is valid for its bearer until it expires.
+    // A bearer token is also a secret, because anyone who holds it can use it until it expires.
     canaries.add("token of the user", token);
     Ok(())
 }
 
-/// Sends invalid requests, which are logged and often quoted in errors.
+/// Sends invalid requests, because their contents are logged and often quoted in error messages.
 pub async fn make_mistakes(world: &World, canaries: &mut Canaries) -> Result<()> {
     let api = world.member()?;
     let value = value_of("clumsy one");
@@ -84,7 +84,7 @@ pub async fn make_mistakes(world: &World, canaries: &mut Canaries) -> Result<()>
             401
         );
     }
-    // A private key in place of the public one.
+    // Send a private key where a public key is expected.
     let (_, private) = crypto::wrap::generate_rsa_pair()?;
     canaries.add_key("private key that was sent by mistake", &private)?;
     let mut body = world.room.asks(&json!({"value": value}))?;
@@ -99,7 +99,7 @@ pub async fn make_mistakes(world: &World, canaries: &mut Canaries) -> Result<()>
     Ok(())
 }
 
-/// Releases everything to the clean room.
+/// Requests every kind of key release as the clean room.
 pub async fn release(world: &World, canaries: &mut Canaries) -> Result<()> {
     let nobody = world.node.api(None)?;
     world.make_keys().await?;
@@ -133,7 +133,7 @@ pub async fn release(world: &World, canaries: &mut Canaries) -> Result<()> {
     Ok(())
 }
 
-/// Reads every endpoint as members, users and unknown callers, and returns all responses.
+/// Reads every endpoint as a member, a user and an unknown caller, and returns all response bodies.
 pub async fn look_everywhere(world: &World) -> Result<Vec<u8>> {
     let user = world.node.api(None)?.with_token(&world.token(&json!({}))?);
     let callers = [world.member()?, world.node.api(Some(&world.stranger))?, user];
@@ -168,7 +168,7 @@ async fn post(api: &Api, path: &str, body: &Value) -> Result<suites::Answer> {
         .await
 }
 
-/// Fills the parameters of a path with existing ids.
+/// Replaces the parameters in a path template with IDs that exist in the service.
 fn fill(world: &World, path: &str) -> String {
     let first = &world.consortium.first().id;
     let names = [

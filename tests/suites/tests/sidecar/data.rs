@@ -1,4 +1,5 @@
-//! The way of data from their owner to a program in a clean room: `cgs data`, the service, and the sidecar.
+//! Tests the path of data from its owner to a workload in a clean room, through `cgs data`, the service and the
+//! sidecar.
 
 use std::{fs, path::Path, process::Command};
 
@@ -40,7 +41,8 @@ async fn a_clean_room_opens_the_data_of_a_member_by_their_name() -> Result<()> {
     let granted = ask(&profiles, &grant)?;
     let id = granted["secretId"].as_str().ok_or("no id")?;
     ask(&profiles, &grant)?;
-    // The usual command takes the key as well, and neither replaces it.
+    // The general-purpose `cgs secret put` can also store a data key. A stored key is not overwritten without
+    // `--replace`.
     ask(
         &profiles,
         &["secret", "put", "c", "encoded", "--file", &key, "--base64"],
@@ -66,7 +68,7 @@ async fn a_clean_room_opens_the_data_of_a_member_by_their_name() -> Result<()> {
         cgs(Path::new("none"), &opened)?.succeeded("cgs data open")?;
         run(Command::new("diff").args(["-r", &folder, &to]))?.succeeded("diff")?;
     }
-    // Programs without cgs read the stream.
+    // Workloads can read the data as a plain HTTP stream, without any cgs library.
     for name in [
         format!("{owner}/patients"),
         id.to_owned(),
@@ -92,7 +94,7 @@ async fn a_clean_room_opens_the_data_of_a_member_by_their_name() -> Result<()> {
             .json(status)?;
         assert_eq!(refused["error"]["code"], code, "{name}");
     }
-    // A file that ends early is no shorter data.
+    // A truncated file must cause an error instead of being served as shorter data.
     let whole = fs::read(&encrypted)?;
     fs::write(&encrypted, &whole[..whole.len() - 300_000])?;
     let url = format!("http://{address}/data/{owner}/patients");
@@ -104,7 +106,7 @@ async fn a_clean_room_opens_the_data_of_a_member_by_their_name() -> Result<()> {
     Ok(())
 }
 
-/// Returns the answer to curl for a part of data: its status, the range, and the content.
+/// Sends a range request with curl, and returns the response's status, `Content-Range` header and body.
 fn part(sidecar: &Sidecar, path: &str, range: &str) -> Result<(u16, Option<String>, String)> {
     let got = sidecar.curl(&[path, "--header", &format!("range: {range}")])?;
     let range = got
@@ -155,7 +157,7 @@ async fn d52_a_program_gets_the_granted_version_in_parts_or_an_error_that_says_w
     )?;
     let data = format!("/data/{}", owner.id);
 
-    // Parts of one open file take one release.
+    // Reading several ranges of one open file needs only one key release.
     let releases = async || -> Result<usize> {
         let listed = world.member()?.get("/app/contracts/c/releases").await?.json()?;
         Ok(listed["value"].as_array().ok_or("no releases")?.len())
@@ -173,7 +175,7 @@ async fn d52_a_program_gets_the_granted_version_in_parts_or_an_error_that_says_w
     assert_eq!(releases().await?, before + 1);
     assert_eq!(sidecar.curl(&[&open, "--request", "DELETE"])?.status, 200);
 
-    // A newer version needs no new grant, unless only one is granted.
+    // A newer version of the file needs no new grant, unless the grant is for one specific version.
     let last_year = fs::read(&adults)?;
     encrypt("adults", "adult;37\n")?;
     assert_eq!(sidecar.curl(&[&format!("{data}/adults")])?.body, "adult;37\n");
@@ -186,7 +188,7 @@ async fn d52_a_program_gets_the_granted_version_in_parts_or_an_error_that_says_w
     };
     let said = refused("adults")?;
     assert!(said.contains("\"adults\" on 20") && said.contains("or later"), "{said}");
-    // Who stores the files exchanges two.
+    // Simulate the storage provider swapping two files.
     fs::rename(&adults, home.join("away"))?;
     fs::rename(&children, &adults)?;
     fs::rename(home.join("away"), &children)?;
@@ -210,13 +212,13 @@ async fn d52_a_program_gets_the_granted_version_in_parts_or_an_error_that_says_w
         refused.code != 0 && refused.stdout.is_empty() && refused.stderr.contains("children"),
         "{refused:?}"
     );
-    // The owner can leave it open, as earlier releases did.
+    // With `--any`, the owner grants any file that the key decrypts, as older software versions did.
     grant("adults", &["--any"])?;
     assert_eq!(sidecar.curl(&[&format!("{data}/adults")])?.body, "child;6\n");
     Ok(())
 }
 
-/// Accepts contracts that have a budget and admit the genuine clean room.
+/// Has the members accept contracts that have a budget and admit the clean room with real evidence.
 async fn accept_contracts(world: &World, ids: &[&str]) -> Result<()> {
     let api = world.member()?;
     for id in ids {
@@ -251,7 +253,7 @@ async fn table_file_is_bound_to_its_contract_and_description() -> Result<()> {
         .succeeded("cgs login")?;
     let (key, copy, table) = (path("data.key"), path("copy.key"), path("patients.json"));
     ask(&profiles, &["data", "keygen", &key])?;
-    // Another machine has the key, but not the record beside it.
+    // Simulate another machine, which has the key but not the record stored next to the key file.
     fs::copy(&key, &copy)?;
     for (file, rows) in [(&table, "one"), (&path("changed.json"), "several")] {
         let description = json!({"table": {
@@ -260,7 +262,7 @@ async fn table_file_is_bound_to_its_contract_and_description() -> Result<()> {
         }});
         fs::write(file, description.to_string())?;
     }
-    // Each file has one person, whose id is the name of the file.
+    // Each file has a single row, whose person ID is the file name.
     let encrypt = |name: &str, table: &str, key: &str, more: &[&str]| {
         let (rows, to) = (path("rows.csv"), path(name));
         fs::write(&rows, format!("id\n{name}\n"))?;
@@ -286,7 +288,8 @@ async fn table_file_is_bound_to_its_contract_and_description() -> Result<()> {
         Ok(read)
     };
 
-    // Signing before encrypting grants no file, except the next one from this machine.
+    // Signing the table description before encrypting grants no file yet. Only the next file encrypted on this machine
+    // is granted.
     encrypt("elsewhere", &table, &copy, &[])?;
     let signed = cgs(&profiles, &["data", "sign", "study", &table, "--key", &key])?;
     let is_told =
@@ -300,7 +303,7 @@ async fn table_file_is_bound_to_its_contract_and_description() -> Result<()> {
     let files = ["elsewhere", "first", "unsigned", "foreign", "changed", "nightly"];
     assert_eq!(readable(&files)?, ["first", "nightly"]);
 
-    // The newest file of another contract is granted only if the owner specifies it.
+    // If the newest file belongs to another contract, it is granted only when the owner specifies it explicitly.
     ask(&profiles, &["data", "sign", "other", &table, "--key", &key])?;
     let grant = ["data", "grant", "study", "patients", "--key", &key];
     let refused = cgs(&profiles, &grant)?;
@@ -316,7 +319,7 @@ async fn table_file_is_bound_to_its_contract_and_description() -> Result<()> {
     ask(&profiles, &[&grant[..], &["--since", &path("unsigned")]].concat())?;
     assert_eq!(readable(&files)?, ["unsigned", "nightly"]);
 
-    // Two contracts have the table, so a new file without a contract could be meant for either.
+    // Two contracts use the table, so a new file that specifies no contract is ambiguous.
     encrypt("ambiguous", &table, &key, &[])?;
     let refused = cgs(&profiles, &grant)?;
     assert!(

@@ -1,4 +1,4 @@
-//! A clean room of a service whose nodes change. Its settings name the first node only.
+//! Tests sidecar failover when the service's nodes change. The sidecar's settings list only the first node.
 
 use std::time::{Duration, Instant};
 
@@ -6,7 +6,7 @@ use suites::{Group, KeyFolder, Node, Result, Settings, World, scratch};
 
 use super::{CONTRACT, place::Sidecar};
 
-/// The others elect a primary within two seconds.
+/// Maximum time for the sidecar to fail over. The remaining nodes elect a primary within two seconds.
 const FAILOVER_LIMIT: Duration = Duration::from_secs(5);
 
 #[tokio::test]
@@ -22,7 +22,7 @@ async fn a_clean_room_goes_on_when_the_node_of_its_settings_dies() -> Result<()>
     group.wait_until_voting().await?;
     let (_, mut first) = group.nodes.remove(0);
     let sidecar = Sidecar::start(&first, "sidecar", &CONTRACT)?;
-    // It asks for the other nodes at its start.
+    // The sidecar discovers the other nodes at startup.
     sidecar.has_logged("ready")?;
     tokio::time::sleep(Duration::from_secs(1)).await;
 
@@ -32,7 +32,7 @@ async fn a_clean_room_goes_on_when_the_node_of_its_settings_dies() -> Result<()>
     assert_eq!(checked.status, 200, "{checked:?}");
     assert!(died.elapsed() < FAILOVER_LIMIT, "{:?}", died.elapsed());
 
-    // The next clean room has the same settings, and the addresses in the pin.
+    // The next clean room has the same settings, and learns the other nodes' addresses from the pin.
     let (code, pin) = sidecar.stop()?;
     assert_eq!(code, 0);
     let next = Sidecar::start(&first, "next", &[&CONTRACT[..], &["--pin-json", pin.trim()]].concat())?;

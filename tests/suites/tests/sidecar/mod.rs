@@ -1,4 +1,4 @@
-//! The sidecar's local REST API, used with curl like programs in clean rooms.
+//! Tests the sidecar's local REST API with curl, as a workload in a clean room would use it.
 
 mod data;
 mod failover;
@@ -22,7 +22,7 @@ use suites::{
 
 const CONTRACT: [&str; 2] = ["--contract", "c"];
 
-/// Compares with the recorded response of the reference.
+/// Asserts that a response has the same structure as the recorded Azure CGS response.
 fn check(got: &Value, area: &str, exchange: &str) -> Result<()> {
     assert_eq!(shape(got), shape(&recorded(area, exchange)?), "{area} {exchange}");
     Ok(())
@@ -77,7 +77,7 @@ async fn every_route_answers_as_recorded() -> Result<()> {
         "userdocument",
     )?;
     let members = sidecar.post("/members")?.json(200)?;
-    // Members are sorted by id; the recorded first one has an encryption key.
+    // Members are sorted by ID, so pick one that has an encryption key, like the first member in the recording.
     let first = members["value"]
         .as_array()
         .into_iter()
@@ -105,7 +105,7 @@ async fn every_route_answers_as_recorded() -> Result<()> {
     Ok(())
 }
 
-/// Tokens, certificates and signatures, verified by an external program.
+/// Verifies tokens, certificates and signatures with an external program.
 #[tokio::test]
 async fn issued_tokens_and_certificates_verify_with_other_tools() -> Result<()> {
     let world = World::start("sidecar-issued").await?;
@@ -175,7 +175,7 @@ async fn issued_tokens_and_certificates_verify_with_other_tools() -> Result<()> 
 #[tokio::test]
 async fn events_and_delegates_are_recorded_as_they_are_sent() -> Result<()> {
     let world = World::start("sidecar-events").await?;
-    // The contract is named in the request, not in the settings.
+    // Specify the contract in each request instead of in the sidecar's settings.
     let sidecar = Sidecar::start(&world.node, "sidecar", &[])?;
     let prefix = ["--header", "x-ms-ccr-governance-api-path-prefix: /app/contracts/c/"];
     let put =
@@ -219,7 +219,6 @@ async fn events_and_delegates_are_recorded_as_they_are_sent() -> Result<()> {
     Ok(())
 }
 
-/// Members see the policies that a clean room has delegated.
 #[tokio::test]
 async fn members_see_what_a_clean_room_has_delegated() -> Result<()> {
     let world = World::start("sidecar-delegated").await?;
@@ -251,7 +250,7 @@ async fn members_see_what_a_clean_room_has_delegated() -> Result<()> {
         json!([{"delegateType": "secrets", "delegateId": "s1", "claims": claims}])
     );
 
-    // The clean room meets the policy of the contract, but not the one that it delegates.
+    // The clean room satisfies the contract's policy, but not the policy that it delegated.
     let [file, evidence] = [file, evidence().join("attestation.json")].map(|file| file.display().to_string());
     for command in [["policy", "explain", "c"], ["policy", "test", &file]] {
         let said = cgs(&profiles, &[&command[..], &["--evidence", &evidence]].concat())?.succeeded("cgs policy")?;
@@ -271,7 +270,7 @@ async fn members_see_what_a_clean_room_has_delegated() -> Result<()> {
     Ok(())
 }
 
-/// Without evidence: tokens of a local identity endpoint, and consent of users.
+/// Covers authentication without evidence: tokens from a local identity endpoint, and user consent.
 #[tokio::test(flavor = "multi_thread")]
 async fn tokens_identify_users() -> Result<()> {
     let world = World::start("sidecar-tokens").await?;
@@ -295,7 +294,7 @@ async fn tokens_identify_users() -> Result<()> {
     let mode = ["--auth-mode", "LocalIdp", "--local-idp", &url];
     let sidecar = Sidecar::spawn(&world.node, "sidecar", &[&CONTRACT[..], &mode].concat())?.ready()?;
 
-    // The service refreshes the issuer's keys at its own interval.
+    // Poll, because the service fetches the issuer's keys on its own schedule.
     let bearer = format!("authorization: Bearer {token}");
     let asked = std::time::Instant::now();
     let active = loop {
@@ -317,7 +316,8 @@ async fn tokens_identify_users() -> Result<()> {
     Ok(())
 }
 
-/// Discovers the certificate from a node without evidence, which only the host data of an allow-all policy permits.
+/// Discovers the service certificate from a node without evidence. This is only allowed when the expected host data
+/// belongs to the allow-all policy.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_certificate_of_the_service_is_found_out() -> Result<()> {
     let world = World::start("sidecar-discovery").await?;
@@ -342,8 +342,8 @@ async fn the_certificate_of_the_service_is_found_out() -> Result<()> {
     sidecar.has_logged("accepting a node without evidence")
 }
 
-/// Simulates the local attestation agent with genuine evidence. Everything passes except the check that only a
-/// processor can satisfy: that the evidence binds this nonce.
+/// Mocks the local attestation agent with real recorded evidence. Every check passes except that the evidence must bind
+/// the nonce, which only real hardware can satisfy.
 #[tokio::test(flavor = "multi_thread")]
 async fn d28_evidence_is_fresh_where_a_policy_demands_it() -> Result<()> {
     let world = World::start("sidecar-fresh").await?;
@@ -394,7 +394,7 @@ async fn d28_evidence_is_fresh_where_a_policy_demands_it() -> Result<()> {
     Ok(())
 }
 
-/// Other programs of a clean room treat an open port as readiness, and send a single request.
+/// Other programs in a clean room treat an open port as a readiness signal, and do not retry their request.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_port_opens_when_there_is_evidence_and_the_service_answers() -> Result<()> {
     let mut world = World::start("sidecar-late").await?;
@@ -445,7 +445,7 @@ async fn kata_guests_have_their_evidence_at_a_port_of_their_own() -> Result<()> 
     ))
 }
 
-/// Container templates set all variables of ccr-governance, most of them to an empty value.
+/// Container templates set every ccr-governance environment variable, mostly to empty values.
 #[test]
 fn empty_environment_variables_are_ignored() -> Result<()> {
     const ALL: [&str; 23] = [
@@ -500,7 +500,7 @@ fn empty_environment_variables_are_ignored() -> Result<()> {
         ])?;
         assert!(said.contains(next), "{skip:?}: {said}");
     }
-    // Pods have digests even if they are not checked.
+    // Pod templates set the digest variables even when the digests are not checked.
     let said = says(&[
         ("ccrgovEndpoint", "https://service"),
         ("serviceCertDiscoveryEndpoint", "https://service/report"),
@@ -514,7 +514,7 @@ fn empty_environment_variables_are_ignored() -> Result<()> {
     Ok(())
 }
 
-/// A node with genuine evidence, whose key is published.
+/// Uses a node with real evidence whose private key is public.
 #[tokio::test]
 async fn nodes_prove_themselves_before_a_clean_room_sends_anything() -> Result<()> {
     let directory = scratch("sidecar-nodes")?;
@@ -549,7 +549,6 @@ async fn nodes_prove_themselves_before_a_clean_room_sends_anything() -> Result<(
     Ok(())
 }
 
-/// Common mistakes have helpful error messages.
 #[tokio::test]
 async fn common_mistakes_have_helpful_errors() -> Result<()> {
     let world = World::start("sidecar-wrong").await?;

@@ -1,4 +1,4 @@
-//! A local server that sends the same response to every request.
+//! A local mock HTTP server that sends the same response to every request.
 
 use std::sync::{Arc, Mutex};
 
@@ -19,7 +19,7 @@ impl Near {
         Self::at(0, answer).await
     }
 
-    /// Starts the server on a port; 0 selects a free one.
+    /// Starts the server on `port`, or on a free port if `port` is 0.
     pub async fn at(port: u16, answer: &Value) -> Result<Self> {
         let listener = TcpListener::bind(("127.0.0.1", port)).await?;
         let port = listener.local_addr()?.port();
@@ -28,14 +28,14 @@ impl Near {
         let notes = Arc::clone(&asked);
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                // Disconnecting clients are ignored.
+                // Ignore errors from clients that disconnect.
                 let _ = give(stream, &answer, &notes).await;
             }
         });
         Ok(Self { port, asked })
     }
 
-    /// Returns the received documents.
+    /// Returns the JSON request bodies received so far.
     pub fn asked(&self) -> Vec<Value> {
         self.asked.lock().expect("no panic").clone()
     }

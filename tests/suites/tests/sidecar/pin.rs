@@ -1,4 +1,4 @@
-//! Clean rooms of a service that its host puts back or silences (D31).
+//! Tests how clean rooms react when the host rolls back the service or makes it unresponsive (D31).
 
 use std::{
     io::Write,
@@ -12,7 +12,7 @@ use suites::{Node, Result, World, copy_directory, evidence};
 
 use super::{CONTRACT, place::Sidecar};
 
-/// A clean room starts with an empty disk, so the pin is its only information about earlier states.
+/// A clean room starts with an empty disk, so its pinned receipt is its only record of the service's previous state.
 #[tokio::test]
 async fn d31_a_service_that_was_put_back_gets_no_clean_room() -> Result<()> {
     let mut world = World::start("sidecar-pin").await?;
@@ -52,8 +52,8 @@ async fn d31_a_service_that_was_put_back_gets_no_clean_room() -> Result<()> {
     Ok(())
 }
 
-/// The restored disk is newer than the pin, which therefore does not reveal it. The last response to the clean room
-/// does, whether the restored service continues in a known view or in a new one.
+/// The restored disk is newer than the pinned receipt, so the pin cannot reveal the rollback. The last response that
+/// the clean room received does reveal it, whether the restored service continues in a known view or a new one.
 #[tokio::test]
 async fn d31_a_running_clean_room_detects_a_rollback_after_its_pin() -> Result<()> {
     for starts in [1, 2] {
@@ -88,7 +88,8 @@ async fn d31_a_running_clean_room_detects_a_rollback_after_its_pin() -> Result<(
     Ok(())
 }
 
-/// The operator of the service can make it unresponsive. The sidecar still exports the pin for the next clean room.
+/// The operator can make the service unresponsive. The sidecar must still export its pinned receipt for the next clean
+/// room.
 #[tokio::test]
 async fn d31_a_silent_service_keeps_no_clean_room_from_handing_on_its_pin() -> Result<()> {
     let world = World::start("sidecar-silent").await?;
@@ -111,7 +112,7 @@ async fn d31_a_silent_service_keeps_no_clean_room_from_handing_on_its_pin() -> R
     let log = std::fs::read_to_string(world.node.directory().join("second.log"))?;
     assert!(log.contains("could not be pinned within 4s"), "{log}");
 
-    // A second stop request ends the sidecar without waiting for clients or for the service.
+    // A second stop signal makes the sidecar exit without waiting for clients or the service.
     let mut program = TcpStream::connect(("127.0.0.1", hurried.port()))?;
     program.write_all(b"POST /members HTTP/1.1\r\nhost: localhost\r\ncontent-length: 0\r\n\r\n")?;
     let asked = Instant::now();

@@ -1,4 +1,4 @@
-//! A `cgs sidecar` process next to a service, with curl as its client.
+//! Runs a `cgs sidecar` process against a service, with curl as its client.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ const READY_WITHIN: Duration = Duration::from_secs(60);
 const STOP_WITHIN: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(10);
 
-/// Response to curl.
+/// An HTTP response received by curl.
 #[derive(Debug)]
 pub struct Got {
     pub status: u16,
@@ -22,7 +22,7 @@ pub struct Got {
 }
 
 impl Got {
-    /// Parses the body as JSON, if the status matches.
+    /// Parses the body as JSON, or returns an error if the status is not `status`.
     pub fn json(&self, status: u16) -> Result<Value> {
         if self.status != status {
             return Err(format!("{} instead of {status}: {}", self.status, self.body).into());
@@ -30,7 +30,7 @@ impl Got {
         serde_json::from_str(&self.body).map_err(|why| format!("{why}: {self:?}").into())
     }
 
-    /// Returns the transaction id in the response.
+    /// Returns the transaction ID from the `x-ms-ccf-transaction-id` header.
     pub fn transaction(&self) -> Option<&str> {
         let line = self
             .headers
@@ -40,7 +40,7 @@ impl Got {
     }
 }
 
-/// The process, which is killed on drop.
+/// A `cgs sidecar` process, which is killed on drop.
 pub struct Sidecar {
     port: u16,
     directory: PathBuf,
@@ -49,18 +49,19 @@ pub struct Sidecar {
 }
 
 impl Sidecar {
-    /// Starts a sidecar with evidence, and waits until it is ready.
+    /// Starts a sidecar with recorded evidence, and waits until it is ready.
     pub fn start(node: &Node, name: &str, more: &[&str]) -> Result<Self> {
         let report = evidence().join("attestation.json").display().to_string();
         Self::spawn(node, name, &[&["--attestation-report", &report], more].concat())?.ready()
     }
 
-    /// Starts a sidecar with additional settings. Without others, it trusts the certificate that the node has written.
+    /// Starts a sidecar with the extra arguments in `more`. Unless they select a service certificate or a discovery
+    /// endpoint, the sidecar trusts the certificate that the node wrote.
     pub fn spawn(node: &Node, name: &str, more: &[&str]) -> Result<Self> {
         Self::spawn_with(node, name, more, &[])
     }
 
-    /// Starts a sidecar as [`Self::spawn`], with environment variables.
+    /// Like [`Self::spawn`], but also sets environment variables.
     pub fn spawn_with(node: &Node, name: &str, more: &[&str], variables: &[(&str, &str)]) -> Result<Self> {
         let port = suites::reserve_port()?;
         let directory = node.directory().to_path_buf();
@@ -73,9 +74,10 @@ impl Sidecar {
         {
             command.arg("--service-cert").arg(node.service_certificate());
         }
-        // An empty environment, as in a minimal container.
+        // Start from an empty environment, as in a minimal container.
         command.env_clear().envs(variables.iter().copied());
-        // Without a contract, the sidecar starts as ccr-governance does: by its variables, and each request names one.
+        // If no contract is given, configure the sidecar through environment variables, like ccr-governance. Each
+        // request then specifies its contract.
         if more
             .iter()
             .any(|option| ["--contract", "--api-path-prefix"].contains(option))
@@ -93,7 +95,7 @@ impl Sidecar {
         })
     }
 
-    /// Waits for a text in the log.
+    /// Waits until the sidecar's log contains `text`.
     pub fn has_logged(&self, text: &str) -> Result<()> {
         wait_for_text(|| self.log(), text)
     }
@@ -103,7 +105,7 @@ impl Sidecar {
         self.answering(|got| got.status == 200)
     }
 
-    /// Waits until the sidecar responds, ready or not.
+    /// Waits until the sidecar responds to requests, even if it is not ready yet.
     pub fn listening(self) -> Result<Self> {
         self.answering(|_| true)
     }
@@ -125,7 +127,8 @@ impl Sidecar {
         Ok(self.process.0.try_wait()?.is_some())
     }
 
-    /// Runs `curl localhost:PORT/PATH …`: the first argument is the path, the others are passed to curl.
+    /// Runs `curl localhost:PORT/PATH …`. The first argument is the path, and the remaining arguments are passed to
+    /// curl.
     pub fn curl(&self, arguments: &[&str]) -> Result<Got> {
         let (path, more) = arguments.split_first().ok_or("a path")?;
         let url = format!("http://localhost:{}{path}", self.port);
@@ -146,12 +149,12 @@ impl Sidecar {
         })
     }
 
-    /// Sends a POST request without a body, like programs in clean rooms.
+    /// Sends a POST request without a body, as workloads do.
     pub fn post(&self, path: &str) -> Result<Got> {
         self.curl(&[path, "--request", "POST"])
     }
 
-    /// Sends a request with a JSON document.
+    /// Sends a request with a JSON body.
     pub fn send(&self, method: &str, path: &str, body: &Value) -> Result<Got> {
         let body = body.to_string();
         self.curl(&[
@@ -165,12 +168,12 @@ impl Sidecar {
         ])
     }
 
-    /// Sends a stop signal without waiting.
+    /// Sends SIGTERM without waiting for the sidecar to exit.
     pub fn ask_to_stop(&self) -> Result<()> {
         Ok(kill_process(Pid::from_child(&self.process.0), Signal::TERM)?)
     }
 
-    /// Stops the sidecar; returns its exit status and output.
+    /// Stops the sidecar, and returns its exit code and standard output.
     pub fn stop(mut self) -> Result<(i32, String)> {
         self.ask_to_stop()?;
         let asked = Instant::now();
@@ -184,12 +187,10 @@ impl Sidecar {
         Err(format!("the sidecar does not stop:\n{}", self.log()).into())
     }
 
-    /// Returns the port.
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// Returns the log.
     pub fn log(&self) -> String {
         std::fs::read_to_string(self.file("log")).unwrap_or_default()
     }

@@ -1,9 +1,9 @@
-//! Recorded responses of the reference, reduced to their structure.
+//! Loads recorded Azure CGS responses and reduces them to their structure.
 
 use serde_json::{Map, Value};
 use suites::{Result, repository};
 
-/// Returns the recorded response of an exchange in the conformance kit, with wrapped content unwrapped.
+/// Returns the recorded response body for an exchange in the conformance kit, with any wrapped content unwrapped.
 pub fn recorded(area: &str, exchange: &str) -> Result<Value> {
     let file = repository()
         .join("tests/conformance/expected")
@@ -11,15 +11,15 @@ pub fn recorded(area: &str, exchange: &str) -> Result<Value> {
     let mut all: Value = serde_json::from_slice(&std::fs::read(file)?)?;
     let mut body = all["exchanges"][exchange]["body"].take();
     match body.pointer_mut("/value/$wrapped").map(Value::take) {
-        // Content that is not JSON is returned beside `value`, still wrapped.
+        // The sidecar returns unwrapped JSON content directly. Any other content stays inside a `value` field.
         Some(wrapped) if wrapped.is_object() && wrapped.get("$jwt").is_none() => Ok(wrapped),
         Some(_) => Ok(serde_json::json!({"value": "text"})),
         None => Ok(body),
     }
 }
 
-/// Returns the members of a document with their types. Values that the kit has described (`{"$certificate": …}`) were
-/// texts.
+/// Reduces a JSON value to its field names and types. Placeholders from the conformance kit, such as
+/// `{"$certificate": …}`, count as strings.
 pub fn shape(value: &Value) -> Value {
     match value {
         Value::Object(object) if object.keys().any(|name| name.starts_with('$')) => "text".into(),

@@ -1,5 +1,6 @@
-//! A generated small clean room, run from the files that Azure would get. The test is the guest: it compares layers, commands
-//! and variables with the container policy, and starts the containers with bubblewrap. Only the evidence is recorded.
+//! Runs a small generated clean room from the deployment files that Azure would receive. The test acts as the guest VM:
+//! it checks layers, commands and environment variables against the container policy, and starts the containers with
+//! bubblewrap. Only the evidence comes from a recording.
 
 use std::{
     collections::BTreeMap,
@@ -13,7 +14,7 @@ use serde_json::{Value, json};
 use suites::{CleanRoom, Result, Running, action, cgs, evidence, open_service, run, sidecar_binary};
 
 const READY_WITHIN: Duration = Duration::from_secs(60);
-/// Asks the sidecar without any program but the shell.
+/// A workload that calls the sidecar using only shell builtins.
 const PROGRAM: &str = r#"
 ask() {
     exec 3<>"/dev/tcp/127.0.0.1/$PORT" && printf '%s %s HTTP/1.0\r\nContent-Length: %s\r\n\r\n%s' "$1" "$2" "${#3}" "$3" >&3
@@ -23,11 +24,11 @@ ask PUT /secrets/note '{"value": "kept in the clean room"}'
 ask POST /secrets/cleanroom_note ''
 "#;
 
-/// Images in a directory, as OCI layouts.
+/// A directory of container images in OCI layout format.
 struct Images(PathBuf);
 
 impl Images {
-    /// Makes an image with these programs, and the libraries that they need. Returns its reference.
+    /// Builds an image that contains `programs` and their shared libraries, and returns the image reference.
     fn make(&self, name: &str, programs: &[(&Path, &str)], command: &[&str]) -> Result<String> {
         let root = self.0.with_file_name(format!("{name}.files"));
         let mut files: Vec<(PathBuf, String)> = Vec::new();
@@ -74,7 +75,7 @@ impl Images {
         ))
     }
 
-    /// Unpacks the image of a container, as the guest mounts it.
+    /// Unpacks a container image into the root file system that the guest would mount.
     fn unpack(&self, reference: &str) -> Result<PathBuf> {
         let name = reference.split(['/', '@']).nth(1).ok_or("a name")?;
         let layout = self.0.join(name);
@@ -122,7 +123,7 @@ fn contract(image: &str, port: u16) -> Value {
     })
 }
 
-/// Returns the entries of a container policy by name.
+/// Returns the container entries of a container policy, keyed by container name.
 fn entries(policy: &str) -> Result<BTreeMap<String, Value>> {
     let (_, list) = policy.split_once("\ncontainers := ").ok_or("a list of containers")?;
     let list = serde_json::Deserializer::from_str(list)
@@ -135,7 +136,7 @@ fn entries(policy: &str) -> Result<BTreeMap<String, Value>> {
         .collect())
 }
 
-/// Prepares a container as the guest does: only with what the policy admits.
+/// Builds the command that starts a container, allowing only what the container policy admits, as the guest would.
 fn container(bwrap: &Path, images: &Images, template: &Value, entry: &Value) -> Result<Command> {
     let properties = &template["properties"];
     assert_eq!(properties["command"], entry["command"]);
@@ -201,7 +202,7 @@ async fn a_generated_clean_room_runs_from_its_files() -> Result<()> {
     let shell = Path::new("/bin/bash");
     let program = images.make("program", &[(shell, "/bin/bash")], &["/bin/bash"])?;
     let sidecar = images.make("cgs", &[(&sidecar_binary(), "/bin/cgs")], &["cgs"])?;
-    // Recorded evidence takes the place of this agent.
+    // This attestation agent image is only a placeholder, because the test uses recorded evidence.
     let agent = images.make("skr", &[(shell, "/skr.sh")], &["/skr.sh"])?;
 
     let data = contract(&program, port);
