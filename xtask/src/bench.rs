@@ -1,10 +1,10 @@
-//! `cargo xtask bench`: builds with the profile `release` and jemalloc, and runs the crate `bench`.
+//! `cargo xtask bench`: builds with the `release` profile and jemalloc, and runs the `bench` crate.
 
 use crate::binaries::{Binary, RELEASE_FEATURE};
 use crate::places::{cargo, target};
 use crate::{Result, python};
 
-/// Builds node, load generator and floor, and measures; true on success.
+/// Builds the node, the load generator and the baseline, and runs the benchmarks. Returns `true` on success.
 pub(crate) fn run(options: &[&str]) -> Result<bool> {
     if compares_with_python(options) {
         python::environment()?;
@@ -45,7 +45,8 @@ pub(crate) fn run(options: &[&str]) -> Result<bool> {
     Ok(measure.status()?.success())
 }
 
-/// Whether the selected steps include the one that needs CCF's package. The others need no network.
+/// Returns whether the selected steps include `proofs`, which needs CCF's Python package. The other steps need no
+/// network access.
 fn compares_with_python(options: &[&str]) -> bool {
     !options.contains(&"--only") || options.iter().any(|word| word.split(',').any(|step| step == "proofs"))
 }

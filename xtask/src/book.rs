@@ -10,7 +10,7 @@ use crate::Result;
 use crate::places::{cargo, install_once, repository, succeed, target};
 use crate::report::Report;
 
-/// Each tool with its version. conda-forge and crates.io use the same names.
+/// The names and versions of the tools that build the manual. conda-forge and crates.io use the same package names.
 const TOOLS: [(&str, &str); 2] = [("mdbook", "0.5.2"), ("mdbook-mermaid", "0.17.0")];
 const AGAIN: &str = "cargo xtask book";
 
@@ -22,7 +22,7 @@ pub(crate) fn run() -> Result<bool> {
     Ok(report.finish())
 }
 
-/// Adds the build and the link check to a report.
+/// Builds the manual and checks its links, recording the outcome in `report`.
 pub(crate) fn check(report: &mut Report) -> Result<()> {
     report.complaints(
         "Book: build the manual and check its links",
@@ -41,7 +41,7 @@ fn output() -> PathBuf {
 fn build(tools: &Path) -> Result<()> {
     let source = repository().join("docs");
     install_mermaid(tools, &source)?;
-    // mdBook looks up its preprocessors on the path.
+    // mdBook looks up its preprocessors in `PATH`.
     let mut path = OsString::from(tools);
     path.push(":");
     path.push(std::env::var_os("PATH").unwrap_or_default());
@@ -50,11 +50,11 @@ fn build(tools: &Path) -> Result<()> {
     succeed(mdbook.arg("--dest-dir").arg(output()))
 }
 
-/// Writes the scripts that draw the diagrams next to `book.toml`.
+/// Writes the Mermaid diagram scripts next to `book.toml`.
 fn install_mermaid(tools: &Path, source: &Path) -> Result<()> {
     let mut mermaid = Command::new(tools.join("mdbook-mermaid"));
     succeed(mermaid.env("RUST_LOG", "warn").arg("install").arg(source))?;
-    // The script looks for the theme buttons of mdBook 0.4, whose IDs have a prefix since 0.5.
+    // The Mermaid script looks up the theme buttons by their mdBook 0.4 IDs, but mdBook 0.5 adds a prefix to those IDs.
     let script = source.join("mermaid-init.js");
     let mut text = std::fs::read_to_string(&script)?;
     for theme in ["darkTheme", "lightTheme"] {

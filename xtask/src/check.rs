@@ -1,4 +1,5 @@
-//! `cargo xtask check`: formatting, clippy and unit tests of the changed packages, for use after every edit.
+//! `cargo xtask check`: checks formatting, and runs clippy and unit tests on the changed packages. Intended for use
+//! after every edit.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -9,15 +10,16 @@ use crate::report::Report;
 use crate::{Result, seeds, tidy};
 
 const AGAIN: &str = "cargo xtask check";
-/// Packages without a library. Beside `--lib` they contribute no target, only features, so that dependencies are compiled
-/// as they are for `--workspace` and both share `target/`. `bench` depends on the rest (see its manifest).
+/// Selects the packages that have no library. With `--lib`, they add no build target but still enable their features.
+/// Dependencies are therefore compiled as they are for `--workspace`, and both builds share `target/`. `bench` depends
+/// on the remaining crates (see its manifest).
 const FEATURES: [&str; 4] = ["-p", "cgs", "-p", "bench"];
 const BINARIES: [&str; 3] = ["bench", "cgs", "xtask"];
 
-/// Checks the packages with changes that are not pushed yet; true if all checks passed.
+/// Checks the packages that have unpushed changes. Returns `true` if all checks pass.
 pub(crate) fn run(words: &[&str]) -> Result<bool> {
     let changed: BTreeSet<String> = match words {
-        // A deleted package has changed files, too.
+        // Skip deleted packages, whose files also show up as changed.
         [] => changed_files()?
             .iter()
             .filter_map(|file| package(file))
@@ -35,14 +37,14 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
     if !libraries.is_empty() {
         let names = libraries.join(", ");
         let mut clippy = select_libraries("clippy", &libraries);
-        // This profile has clippy read the unit tests as well.
+        // The `test` profile makes clippy check the unit tests as well.
         report.check(
             &format!("clippy: {names}"),
             AGAIN,
             clippy.args(["--profile", "test"]).args(CLIPPY),
         )?;
         let mut tests = select_libraries("test", &libraries);
-        // They take longer than all others together, and `cargo xtask test` runs them.
+        // Skip the simulations, which take longer than all other unit tests combined. `cargo xtask test` runs them.
         tests
             .arg("--")
             .args(seeds::among_unit_tests().flat_map(|simulation| ["--skip", simulation]));
@@ -80,7 +82,8 @@ fn select_binaries(task: &str, packages: &[&str]) -> Command {
     command
 }
 
-/// Files that differ from the upstream branch, or from HEAD where the branch has none, untracked files included.
+/// Returns the files that differ from the upstream branch, or from HEAD if there is no upstream. Includes untracked
+/// files.
 fn changed_files() -> Result<Vec<String>> {
     let base = git(&["merge-base", "HEAD", "@{upstream}"]).unwrap_or_else(|_| "HEAD".into());
     let mut files = git(&["diff", "--name-only", base.trim()])?;
@@ -101,7 +104,7 @@ fn git(words: &[&str]) -> Result<String> {
     Ok(String::from_utf8(output.stdout)?)
 }
 
-/// The package that a file of the repository belongs to. The constitution is compiled into `sandbox`.
+/// Returns the package that a repository file belongs to. The constitution belongs to `sandbox`, which embeds it.
 fn package(file: &str) -> Option<&str> {
     let (folder, rest) = file.split_once('/')?;
     match folder {
@@ -144,7 +147,7 @@ mod tests {
         assert!(known("node").is_ok() && known("suites").is_ok() && known("fuzz").is_ok() && known("nothing").is_err());
     }
 
-    /// Packages of the dependency tree, each with its version and features.
+    /// Returns every package in the dependency tree of `selection`, with its version and enabled features.
     fn features(selection: &[&str]) -> BTreeSet<String> {
         let tree = [
             "tree",
@@ -158,7 +161,7 @@ mod tests {
         ];
         let output = cargo().args(tree).args(selection).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        // A package that was listed before is marked.
+        // Strip the `(*)` marker that `cargo tree` appends to repeated packages.
         String::from_utf8(output.stdout)
             .unwrap()
             .lines()
@@ -166,8 +169,9 @@ mod tests {
             .collect()
     }
 
-    /// Otherwise the check compiles dependencies again. To mend it, add the dependency that enables the feature
-    /// (`cargo tree --workspace -e features -i CRATE`) to the dev-dependencies of `bench`.
+    /// If the features differ, `cargo xtask check` recompiles dependencies. To fix this, find the dependency that
+    /// enables the feature (`cargo tree --workspace -e features -i CRATE`) and add it to the dev-dependencies of
+    /// `bench`.
     #[test]
     fn dependencies_have_the_features_of_the_whole_workspace() {
         let all = features(&["--workspace"]);

@@ -1,4 +1,4 @@
-//! Chromium, for the tests of the web page and its pictures.
+//! Provides Chromium for the web UI tests and screenshots.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -7,14 +7,14 @@ use std::process::Command;
 use crate::places::target;
 use crate::{Result, debian};
 
-/// Names the program to the tests.
+/// Environment variable that passes the path of Chromium to the tests.
 pub(crate) const VARIABLE: &str = "CGS_CHROMIUM";
-/// Debian's package, and its program from the root directory.
+/// The Debian package name. `PROGRAM` is the path of its executable relative to the root directory.
 const PACKAGE: &str = "chromium";
 const PROGRAM: &str = "usr/lib/chromium/chromium";
-/// The font of the pictures, as fontconfig calls it, and its package.
+/// The fontconfig name and Debian package of the font used in screenshots.
 const FONT: (&str, &str) = ("Liberation Serif", "fonts-liberation");
-/// Runs an unpacked program with the libraries that were unpacked beside it.
+/// A shell script that runs the unpacked Chromium with the libraries that were unpacked alongside it.
 const LAUNCHER: &str = r#"#!/bin/sh
 root=$(dirname "$0")
 for libraries in "$root"/usr/lib/*-linux-gnu; do LD_LIBRARY_PATH=$libraries:$LD_LIBRARY_PATH; done
@@ -23,7 +23,8 @@ export LD_LIBRARY_PATH
 exec "$root/usr/lib/chromium/chromium" "$@"
 "#;
 
-/// Returns the program. If it is not installed, root installs Debian's package; for others it is unpacked below `target/`.
+/// Returns the path of Chromium. If it is missing, installs the Debian package when running as root, and otherwise
+/// unpacks the package under `target/`.
 pub(crate) fn program() -> Result<PathBuf> {
     if let Some(program) = std::env::var_os(VARIABLE) {
         return Ok(program.into());
@@ -47,7 +48,7 @@ pub(crate) fn program() -> Result<PathBuf> {
     Ok(launcher)
 }
 
-/// Installs the font of the pictures if it is missing and the user may.
+/// Installs the screenshot font if it is missing. Installation requires root.
 pub(crate) fn font() -> Result<()> {
     let found = Command::new("fc-list")
         .arg(FONT.0)
@@ -70,7 +71,8 @@ fn on_path() -> Option<PathBuf> {
         .find(|program| program.is_file())
 }
 
-/// Renders an empty page, which needs all libraries and the permissions of the sandbox.
+/// Checks that Chromium works by rendering an empty page, which needs all its libraries and the permissions for its
+/// sandbox.
 fn starts(program: &Path) -> Result<()> {
     let output = Command::new(program)
         .args(["--headless", "--disable-gpu", "--dump-dom", "about:blank"])

@@ -1,14 +1,15 @@
-//! `cargo xtask cluster`: breaks a service of several nodes for as long as wanted, of which `cargo xtask test` runs a short form.
+//! `cargo xtask cluster`: injects faults into a multi-node service for a chosen duration. `cargo xtask test` runs a
+//! short version.
 
 use std::process::Command;
 
 use crate::places::{cargo, repository, target};
 use crate::{Result, python};
 
-/// Builds the binary, and runs `tests/cluster/run.py` with these options; true if nothing was wrong.
+/// Builds the binary and runs `tests/cluster/run.py` with `options`. Returns `true` if no problem was found.
 pub(crate) fn run(options: &[&str]) -> Result<bool> {
     let python = python::environment()?;
-    // With the features that the tests of the workspace have, so that nothing is compiled again.
+    // Build with the same features as the workspace tests, so that nothing is recompiled.
     if !cargo()
         .args([
             "build",

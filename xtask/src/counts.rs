@@ -1,4 +1,5 @@
-//! `cargo xtask counts`: how the product's code is cut into files and lines. Another checkout can be named, to compare.
+//! `cargo xtask counts`: prints file and line statistics for the product's code. Pass the path of another checkout to
+//! compare.
 
 pub(crate) mod circles;
 
@@ -8,19 +9,19 @@ use std::path::{Path, PathBuf};
 use crate::Result;
 use crate::places::{LAYERS, repository};
 
-/// Files under this number of lines of code are counted as small.
+/// A file with fewer lines of code than this counts as small.
 const SMALL: usize = 50;
 
-/// Sums over the files of a crate, without tests, comments and blank lines.
+/// Totals over a crate's files, excluding tests, comments and blank lines.
 #[derive(Default)]
 struct Counts {
     files: usize,
     small: usize,
     lines: usize,
     tokens: usize,
-    /// Sum of the squared lengths: divided by the lines it is the length of the file in which the average line stands.
+    /// Sum of the squared file lengths. Dividing it by `lines` gives the mean file length, weighted by line.
     squares: usize,
-    /// Files that use each other's names, directly or over others.
+    /// Groups of files that depend on each other cyclically, directly or through other files.
     circles: Vec<Vec<String>>,
 }
 
@@ -50,7 +51,7 @@ impl Counts {
     }
 }
 
-/// Prints a row for each crate; always true.
+/// Prints a row of statistics for each crate. Always returns `true`.
 pub(crate) fn run(words: &[&str]) -> Result<bool> {
     let root = match words {
         [] => repository(),
@@ -116,7 +117,7 @@ pub(crate) fn is_test_code(name: &str) -> bool {
     name == "tests" || name == "tests.rs" || name.starts_with("testing")
 }
 
-/// Returns the source files below a directory, without those of tests.
+/// Returns the Rust source files under a directory, excluding test files.
 fn sources(directory: &Path) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     let Ok(entries) = std::fs::read_dir(directory) else {
@@ -137,7 +138,8 @@ fn sources(directory: &Path) -> Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// Returns the lines of code of a file before its tests, and their tokens: names, numbers, texts and punctuation.
+/// Returns the number of lines of code and tokens in a file, up to its test module. Tokens are identifiers, numbers,
+/// strings and punctuation.
 fn measure(text: &str) -> (usize, usize) {
     let mut lines = 0;
     let mut tokens = 0;
@@ -171,7 +173,7 @@ fn tokens_of(code: &str) -> usize {
         } else if letter.is_alphanumeric() || letter == '_' {
             while letters.next_if(|next| next.is_alphanumeric() || *next == '_').is_some() {}
         } else if matches!(letter, ':' | '-' | '=' | '&' | '|' | '.') {
-            // Operators such as `::` and `->` are one token.
+            // Multi-character operators such as `::` and `->` count as one token.
             while letters
                 .next_if(|next| *next == letter || (letter != ':' && *next == '>'))
                 .is_some()

@@ -1,4 +1,4 @@
-//! Debian's packages, for programs that the tests need.
+//! Installs or unpacks Debian packages for the programs that the tests need.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -8,12 +8,12 @@ use std::sync::{Mutex, PoisonError};
 use crate::Result;
 use crate::places::{succeed, target};
 
-/// Whether this process may install packages.
+/// Returns whether this process runs as root, and can therefore install packages.
 pub(crate) fn is_root() -> bool {
     std::fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0)
 }
 
-/// Installs packages as root.
+/// Installs packages with `apt-get`. Requires root.
 pub(crate) fn install(packages: &[&str]) -> Result<()> {
     // apt-get fails if another thread's apt-get holds the package database.
     static APT: Mutex<()> = Mutex::new(());
@@ -29,8 +29,9 @@ pub(crate) fn install(packages: &[&str]) -> Result<()> {
     )
 }
 
-/// Returns a file of a package, whose path starts at the root directory. The environment variable can name another one. If the
-/// package is not installed, it is unpacked below `target/`, which needs no root.
+/// Returns the path of `file` from a Debian package, where `file` is relative to the root directory. The environment
+/// variable `variable` overrides the path. If the package is not installed, it is unpacked under `target/`, which does
+/// not require root.
 pub(crate) fn provide(variable: &str, package: &str, file: &str) -> Result<PathBuf> {
     if let Some(named) = std::env::var_os(variable) {
         return Ok(named.into());
@@ -46,7 +47,7 @@ pub(crate) fn provide(variable: &str, package: &str, file: &str) -> Result<PathB
         .ok_or_else(|| format!("the package has no {file}").into())
 }
 
-/// Unpacks a package and the dependencies that the system lacks into a directory, which needs no root.
+/// Unpacks a package and any dependencies missing from the system into `directory`. Does not require root.
 pub(crate) fn unpack(package: &str, directory: &Path) -> Result<()> {
     println!("unpacking {package} to {}", directory.display());
     let state = directory.join("apt");
@@ -55,12 +56,12 @@ pub(crate) fn unpack(package: &str, directory: &Path) -> Result<()> {
         std::fs::create_dir_all(needed)?;
     }
     let place = |name: &str, path: &Path| format!("{name}={}", path.display());
-    // Lists of its own, since those of the system are missing on a fresh machine, and belong to root.
+    // Use private package lists, because the system's lists are missing on a fresh machine and are owned by root.
     let options = [
         place("Dir::State", &state),
         place("Dir::Cache", &state.join("cache")),
         "Dir::State::status=/var/lib/dpkg/status".into(),
-        // The user that apt-get changes to as root may not write here.
+        // When run as root, apt-get switches to a sandbox user that cannot write to this directory.
         "APT::Sandbox::User=".into(),
         "Debug::NoLocking=1".into(),
     ];

@@ -28,13 +28,14 @@ use build::toolchain;
 use image::Image;
 use json::Json;
 
-/// File with the SHA-256 of all packages, for `sha256sum --check`.
+/// Name of the file that lists the SHA-256 digest of every package, for `sha256sum --check`.
 const DIGESTS: &str = "SHA256SUMS";
 
-/// How the names of archives with images end.
+/// File name suffix of container image archives.
 const IMAGE: &str = ".oci.tar";
 
-/// Makes the packages once, or with `--check` twice in two directories; true if that succeeded with identical results.
+/// Builds the packages. With `--check`, builds them twice in different directories and compares the results. Returns
+/// `true` if the build succeeds and any comparison matches.
 pub(crate) fn run(options: &[&str]) -> Result<bool> {
     match options {
         [] => once(&build::build(&repository(), &target().join("dist"))?),
@@ -64,7 +65,7 @@ fn once(binary: &Path) -> Result<bool> {
     Ok(true)
 }
 
-/// Makes the image that answers questions, which has no binary of this repository.
+/// Builds only the query engine image, which contains no binary from this repository.
 fn only_answers() -> Result<bool> {
     let release = Release::of_working_tree()?;
     let Some(image) = image::answers::image()? else {
@@ -78,7 +79,8 @@ fn only_answers() -> Result<bool> {
     Ok(true)
 }
 
-/// Makes the packages of the last commit in two directories whose paths differ in length and depth.
+/// Builds the packages from the last commit in two directories whose paths differ in length and depth, and compares
+/// their digests.
 fn twice(directory: &Path) -> Result<bool> {
     let release = Release::of_last_commit()?;
     let mut results = Vec::new();
@@ -165,8 +167,8 @@ fn pack(full: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>
     Ok(packages)
 }
 
-/// Returns the digests and layers of the images, by which `cgs` makes policies for clean rooms. No image can have this file, since it has
-/// their digests.
+/// Returns a JSON document with the images' digests and layer hashes, from which `cgs` generates container policies for
+/// clean rooms. No image can include this document, because it contains the images' digests.
 fn measure(binary: &Path, images: &[Image], files: &[PathBuf], release: &Release) -> Result<String> {
     let mut measured = Vec::new();
     for (image, file) in images.iter().zip(files) {
@@ -185,7 +187,7 @@ fn digest(file: &Path) -> Result<String> {
     Ok(line.split(' ').next().unwrap_or_default().to_owned())
 }
 
-/// The standard output of a program that must succeed.
+/// Runs a command that must succeed, and returns its standard output.
 fn said(command: &mut Command) -> Result<String> {
     let output = command
         .output()
@@ -197,22 +199,22 @@ fn said(command: &mut Command) -> Result<String> {
     Ok(String::from_utf8(output.stdout)?.trim_end().to_owned())
 }
 
-// The names, versions and times of the packages.
+// Package names, versions and timestamps.
 
-/// The commit that packages are made of.
+/// Metadata about the commit from which the packages are built.
 struct Release {
-    /// Version of the project, then time and digest of the commit: a later commit has a higher version.
+    /// The project version, followed by the commit's time and hash, so that a later commit has a higher version.
     version: String,
-    /// Debian's name of the architecture, which OCI uses too.
+    /// The architecture in Debian's naming, which OCI also uses.
     architecture: &'static str,
-    /// When the commit was made, in seconds since 1970. All files in packages have this time.
+    /// The commit time in seconds since the Unix epoch. Every file in the packages has this timestamp.
     epoch: i64,
-    /// Name and address of its author.
+    /// The commit author's name and email address.
     maintainer: String,
 }
 
 impl Release {
-    /// The last commit, with a remark in the version if files differ from it.
+    /// Describes the last commit, adding `.modified` to the version if the working tree has changes.
     fn of_working_tree() -> Result<Self> {
         Self::new(&["--dirty=.modified"])
     }
@@ -233,19 +235,19 @@ impl Release {
         })
     }
 
-    /// Whether clean rooms can run the images: they need AMD's processors.
+    /// Returns whether clean rooms can run images for this architecture. Clean rooms require AMD CPUs.
     fn is_for_clean_rooms(&self) -> bool {
         self.architecture == "amd64"
     }
 
-    /// The name of a package, which ends with `end`.
+    /// Returns a package's file name, with the version, the architecture and the suffix `end`.
     fn file(&self, name: &str, end: &str) -> String {
         // Patterns such as `cgs-*.oci.tar` must match only the full binary's files.
         let name = name.trim_start_matches("cgs-");
         format!("{name}-{}-{}{end}", self.version, self.architecture)
     }
 
-    /// The name that Debian's tools give a package.
+    /// Returns the file name of the `.deb` package, following Debian's naming convention.
     fn debian_file(&self) -> String {
         format!("cgs_{}_{}.deb", self.version, self.architecture)
     }
@@ -268,7 +270,7 @@ fn git(words: &[&str]) -> Result<String> {
     )
 }
 
-/// Sets the permissions of a file, which otherwise depend on the umask.
+/// Sets a file's permissions explicitly, so that they do not depend on the umask.
 fn set_mode(file: &Path, mode: u32) -> Result<()> {
     Ok(std::fs::set_permissions(file, Permissions::from_mode(mode))?)
 }

@@ -1,11 +1,12 @@
-//! `cargo xtask docs`: writes the pages that are generated from the program, and takes the pictures of its web page.
+//! `cargo xtask docs`: writes the generated documentation pages and takes screenshots of the web UI.
 
 use std::process::Command;
 
 use crate::places::{cargo, repository, target};
 use crate::{Result, chromium, packages, python};
 
-/// Arguments of `cgs reference`, and the files for their output. A test of `cgs` compares them (`the_reference_is_current`).
+/// Each `cgs reference` argument and the file that its output is written to. The `cgs` test `the_reference_is_current`
+/// checks that the files are up to date.
 const PAGES: [(&str, &str); 3] = [
     ("commands", "docs/reference/commands.md"),
     ("limits", "docs/reference/limits.md"),
@@ -14,7 +15,7 @@ const PAGES: [(&str, &str); 3] = [
 
 const PICTURES: &str = "docs/pictures";
 
-/// Writes all pages; true if all were written.
+/// Writes all generated pages. Returns `true` on success.
 pub(crate) fn run() -> Result<bool> {
     for (page, file) in PAGES {
         let output = cargo()
@@ -38,7 +39,7 @@ pub(crate) fn run() -> Result<bool> {
     pictures()
 }
 
-/// Has a test write the checklist of a ledger, which it compares otherwise.
+/// Regenerates the ledger checklist by running the test that normally checks it, with `CGS_WRITE_DOCS` set.
 fn checklist() -> Result<bool> {
     let test = ["checklist::every_printed_command_finds_its_entry", "--exact"];
     let mut command = cargo();
@@ -46,7 +47,7 @@ fn checklist() -> Result<bool> {
     Ok(command.args(test).env("CGS_WRITE_DOCS", "1").status()?.success())
 }
 
-/// Takes the pictures of a service of `cgs demo`; true if all were taken, or the system lacks a browser.
+/// Takes screenshots of a `cgs demo` service. Returns `true` if all were taken, or if no browser is available.
 fn pictures() -> Result<bool> {
     let browser = match chromium::font().and_then(|()| chromium::program()) {
         Ok(browser) => browser,

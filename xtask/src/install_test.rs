@@ -1,4 +1,4 @@
-//! `cargo xtask install-test`: installs the package in a fresh Debian, in which systemd runs a node.
+//! `cargo xtask install-test`: installs the package in a fresh Debian container, where systemd runs a node.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -8,23 +8,24 @@ use std::process::{Command, Stdio};
 use crate::places::{repository, target};
 use crate::{Result, debian};
 
-/// The oldest Debian that has the needed glibc.
+/// The oldest Debian release that has the required glibc version.
 const SUITE: &str = "bookworm";
-/// Packages besides the smallest system: systemd, also for users, the authorities, and the readers of manual and completions.
+/// Packages to add to the minimal system: systemd with user sessions, CA certificates, and support for man pages and
+/// shell completions.
 const PACKAGES: &str =
     "--include=systemd-sysv,dbus-user-session,libpam-systemd,ca-certificates,man-db,bash-completion,libgcc-s1";
-/// Files that the script needs, and their names in the system.
+/// Files that the test script needs, and their paths in the container.
 const FILES: [(&str, &str); 3] = [
     ("tests/packages/debian.sh", "root/debian.sh"),
     ("deploy/systemd/cgs-agent.service", "root/cgs-agent.service"),
     ("deploy/systemd/cgs-desk.service", "root/cgs-desk.service"),
 ];
-/// Programs with their packages.
+/// The programs required on the host, and the Debian packages that provide them.
 const TOOLS: [(&str, &str); 2] = [
     ("/usr/sbin/debootstrap", "debootstrap"),
     ("/usr/bin/systemd-nspawn", "systemd-container"),
 ];
-/// Runs the script at the end of the boot, and ends the container with its exit code.
+/// A systemd unit that runs the test script after boot, and shuts down the container with the script's exit code.
 const UNIT: &str = "\
 [Service]
 Type=oneshot
@@ -32,7 +33,7 @@ Environment=HOME=/root LC_ALL=C.UTF-8
 ExecStart=/bin/sh -c '/root/debian.sh >/root/log 2>&1; systemctl exit $$?'
 ";
 
-/// Runs the test with the package that `cargo xtask dist` has made; true if it passed.
+/// Tests the package that `cargo xtask dist` built. Returns `true` if the test passes.
 pub(crate) fn run() -> Result<bool> {
     let package = package(&target().join("dist/packages"))?;
     if !debian::is_root() {
@@ -57,7 +58,7 @@ pub(crate) fn run() -> Result<bool> {
         units.join("multi-user.target.wants/install-test.service"),
     )?;
     println!("booting {SUITE} with {}", package.display());
-    // Without a network, and without the service manager of this machine.
+    // Run the container without a network, and without registering it with the host's service manager.
     let mut container = Command::new("systemd-nspawn");
     container.args([
         "--quiet",
@@ -76,7 +77,7 @@ pub(crate) fn run() -> Result<bool> {
     Ok(boot.status.success())
 }
 
-/// Finds the only package in a directory.
+/// Returns the path of the only `.deb` file in a directory.
 fn package(directory: &Path) -> Result<PathBuf> {
     let files = fs::read_dir(directory)
         .into_iter()
@@ -91,7 +92,7 @@ fn package(directory: &Path) -> Result<PathBuf> {
     }
 }
 
-/// Copies a system that was installed once.
+/// Returns a fresh copy of the base system, which is bootstrapped on first use.
 fn fresh_system(directory: &Path) -> Result<PathBuf> {
     let installed = directory.join(SUITE);
     let system = directory.join("system");

@@ -1,4 +1,5 @@
-//! Runs steps two at a time: most of them leave a processor free for a part of their time. Steps that mostly wait run beside both.
+//! Runs test steps two at a time, because most steps leave a CPU idle for part of their run. Steps that mostly wait run
+//! in an additional third lane.
 
 use std::collections::VecDeque;
 use std::process::Command;
@@ -7,19 +8,19 @@ use std::sync::{Mutex, PoisonError, mpsc};
 use crate::Result;
 use crate::report::{Outcome, Report};
 
-/// A run of `cargo test`.
+/// One `cargo test` invocation.
 pub(crate) struct Step {
     pub(crate) title: String,
-    /// The command that repeats it.
+    /// The command line that reruns this step.
     pub(crate) again: String,
     pub(crate) command: Command,
 }
 
-/// Steps that no lane has taken yet.
+/// The steps that no lane has started yet.
 struct Queue {
-    /// Taken from both ends.
+    /// CPU-heavy steps. One lane takes them from the front, and another from the back.
     busy: VecDeque<Step>,
-    /// Steps that mostly wait. They have a lane of their own; the others help once they have nothing else to do.
+    /// Steps that mostly wait. They have their own lane, and the other lanes only take them once `busy` is empty.
     waiting: VecDeque<Step>,
 }
 
@@ -49,7 +50,7 @@ pub(crate) fn run(busy: Vec<Step>, waiting: Vec<Step>, report: &mut Report) -> R
         waiting: waiting.into(),
     });
     let take = |lane| queue.lock().unwrap_or_else(PoisonError::into_inner).take(lane);
-    // A single step is shown at once.
+    // Reserve the first step for the front lane, so that a lone step's output is shown live.
     let mut next = take(Lane::Front);
     let (finished, results) = mpsc::channel();
     std::thread::scope(|scope| {

@@ -1,5 +1,5 @@
-//! `cargo xtask lint`: rustfmt, clippy, rustdoc, the project's own rules, the book, ruff and mypy for the scripts of browser and cluster,
-//! and the schemas of Kubernetes for its manifests.
+//! `cargo xtask lint`: runs rustfmt, clippy, rustdoc, the project's own rules and the manual's checks. Also runs ruff
+//! and mypy on the browser and cluster test scripts, and validates the Kubernetes manifests against their schemas.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,13 +10,14 @@ use crate::{Result, binaries, book, packages, python, tidy};
 
 pub(crate) const CLIPPY: [&str; 3] = ["--", "-D", "warnings"];
 const AGAIN: &str = "cargo xtask lint";
-/// The documentation is read with private items, so links to them are allowed. Comments on commands are their help, with plain addresses.
+/// Flags for rustdoc. Links to private items are allowed, because the documentation is built with private items. Bare
+/// URLs are allowed, because doc comments on commands double as CLI help.
 const RUSTDOC: &str = "-D warnings -A rustdoc::private-intra-doc-links -A rustdoc::bare_urls";
 
-/// Runs the checks; true if all passed.
+/// Runs all lint checks. Returns `true` if they all pass.
 pub(crate) fn run() -> Result<bool> {
     let mut report = Report::default();
-    // Installed while the compiler runs.
+    // Install the Python environment while the compiler runs.
     let python = std::thread::spawn(|| python::environment().map_err(|why| why.to_string()));
     report.check("rustfmt", "cargo fmt --all", cargo().args(["fmt", "--all", "--check"]))?;
     let loadgen = ["fmt", "--manifest-path", "bench/loadgen/Cargo.toml", "--check"];
@@ -47,8 +48,8 @@ pub(crate) fn run() -> Result<bool> {
     Ok(report.finish())
 }
 
-/// Returns whether clippy compiles the workspace, as in `.ci/run`. Its program makes the code that rustc makes, so one build serves the
-/// checks and the tests.
+/// Returns whether the workspace is compiled with `clippy-driver`, as in `.ci/run`. It generates the same code as
+/// rustc, so one build serves both the lints and the tests.
 pub(crate) fn clippy_builds() -> bool {
     std::env::var_os("RUSTC_WORKSPACE_WRAPPER").is_some_and(|program| program == "clippy-driver")
 }
@@ -59,7 +60,8 @@ fn compilers(report: &mut Report) -> Result<()> {
     report.check("clippy", AGAIN, &mut clippy)?;
     report.check("clippy of the suites", AGAIN, &mut clippy_of_the_suites())?;
     let mut doc = cargo();
-    // With examples, as for clippy: cargo then selects the same features and reuses the checked dependencies.
+    // Include the examples, as clippy does, so that Cargo selects the same features and reuses the checked
+    // dependencies.
     doc.args([
         "doc",
         "--workspace",
@@ -73,7 +75,7 @@ fn compilers(report: &mut Report) -> Result<()> {
     report.check("rustdoc", AGAIN, &mut doc)
 }
 
-/// Checks form, faults and types of the scripts in `tests/browser` and `tests/cluster`.
+/// Runs format, lint and type checks on the Python scripts in `tests/alarms`, `tests/browser` and `tests/cluster`.
 fn scripts(report: &mut Report, python: &Path) -> Result<()> {
     for folder in ["tests/alarms", "tests/browser", "tests/cluster"] {
         let tool = |words: &[&str]| python::tool(python, &repository().join(folder), words);
@@ -82,7 +84,7 @@ fn scripts(report: &mut Report, python: &Path) -> Result<()> {
         report.check(&format!("ruff {folder}"), AGAIN, &mut tool(&["ruff", "check", "."]))?;
         report.check(&format!("mypy {folder}"), AGAIN, &mut tool(&["mypy", "--strict", "."]))?;
     }
-    // The other scripts of this folder are older than the rules.
+    // Check only `entra.py`, because the other scripts in this directory do not follow the lint rules.
     let tool = |words: &[&str]| python::tool(python, &repository().join("tests/interop"), words);
     let rules = ["--config", "../browser/ruff.toml", "entra.py"];
     let again = "ruff format --config tests/browser/ruff.toml tests/interop/entra.py";
@@ -92,7 +94,7 @@ fn scripts(report: &mut Report, python: &Path) -> Result<()> {
     report.check("ruff tests/interop/entra.py", AGAIN, check.args(rules))
 }
 
-/// Compares the manifests in `deploy/kubernetes` with the schemas of Kubernetes.
+/// Validates the manifests in `deploy/kubernetes` against the Kubernetes schemas.
 fn manifests(report: &mut Report, python: &Path) -> Result<()> {
     let mut command = Command::new(python.with_file_name("kubernetes-validate"));
     command
@@ -110,7 +112,7 @@ fn manifests(report: &mut Report, python: &Path) -> Result<()> {
     report.check("kubernetes-validate", AGAIN, &mut command)
 }
 
-/// `--all-targets` omits tests with `test = false`.
+/// Returns the clippy command for the test suites. `--all-targets` omits them, because they set `test = false`.
 fn clippy_of_the_suites() -> std::process::Command {
     let mut command = cargo();
     command.args(["clippy", "--workspace", "--test", "*"]).args(CLIPPY);

@@ -1,4 +1,4 @@
-//! Tasks of the project, as `cargo xtask TASK`.
+//! The project's development tasks, run as `cargo xtask TASK`.
 
 mod bench;
 mod binaries;
@@ -64,7 +64,7 @@ dist          Build reproducible binaries and their packages in target/dist/pack
 install-test  Install the Debian package in a fresh system and run nodes under systemd. Needs root, and downloads
               100 MB once";
 
-/// Errors are texts for the terminal.
+/// A result whose error is only ever printed to the terminal.
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 fn main() -> ExitCode {

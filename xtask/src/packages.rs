@@ -1,4 +1,5 @@
-//! The packages for Python and Node.js: `dist` builds them, and `lint` checks them with the examples and their tests.
+//! Tasks for the Python and Node.js packages. `dist` builds the packages, and `lint` checks them along with their
+//! examples and tests.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -7,18 +8,19 @@ use crate::Result;
 use crate::places::{repository, target};
 use crate::report::Report;
 
-/// Builds all packages.
+/// The script that builds all packages.
 const BUILD: &str = "packages/build_packages.py";
-/// Its exit code if a registry is out of reach.
+/// Exit code of the build script when a registry is unreachable.
 const NOT_FETCHED: i32 = 75;
 const AGAIN: &str = "cargo xtask lint";
-/// Writes the page of all methods, or compares it with `--check`.
+/// The script that writes the packages' API reference page. With `--check`, it verifies that the page is up to date.
 const REFERENCE: &str = "packages/reference.py";
 
-/// Folders with Python, from which `mypy` is run, its arguments there, and the folder of other modules that they import.
+/// The mypy runs, as (working directory, arguments, directory of additional modules to import).
 const TYPED: [(&str, &[&str], &str); 7] = [
     ("packages/python", &["src"], ""),
-    // Its libraries are not installed here, nor are those of the examples.
+    // Ignore missing imports, because the dependencies of the query engine and the examples are not installed in this
+    // environment.
     (
         "packages/answers",
         &["--ignore-missing-imports", "src", "tests"],
@@ -43,7 +45,8 @@ const TYPED: [(&str, &[&str], &str); 7] = [
     ),
 ];
 
-/// Builds the packages of a version, and returns their paths; none if a registry is out of reach, which is said.
+/// Builds the packages with the given version, and returns their paths. If a registry is unreachable, prints a notice
+/// and returns no paths.
 pub(crate) fn build(directory: &Path, version: &str) -> Result<Vec<PathBuf>> {
     let built = run(&[], directory, version)?;
     if built.status.code() == Some(NOT_FETCHED) {
@@ -60,7 +63,7 @@ pub(crate) fn build(directory: &Path, version: &str) -> Result<Vec<PathBuf>> {
     Ok(paths.lines().map(PathBuf::from).collect())
 }
 
-/// Checks form, faults and types of the packages, the examples and their tests.
+/// Runs format, lint and type checks on the packages, the examples and their tests.
 pub(crate) fn check(report: &mut Report, python: &Path) -> Result<()> {
     let folders = ["packages", "examples", "tests/packages", "bench/answers.py"];
     let tool = |words: &[&str]| crate::python::tool(python, &repository(), words);
@@ -96,7 +99,7 @@ pub(crate) fn check(report: &mut Report, python: &Path) -> Result<()> {
     report.complaints("tsc --strict packages/typescript", AGAIN, || Ok(faults))
 }
 
-/// Returns the command that writes the page of all methods.
+/// Returns the command that writes the packages' API reference page.
 pub(crate) fn reference() -> Command {
     let mut command = Command::new("python3");
     command.current_dir(repository()).arg(REFERENCE);

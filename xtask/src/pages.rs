@@ -1,4 +1,5 @@
-//! Checks the documentation against itself and the code: links, commands, names of tests, decisions, settings and metrics.
+//! Checks that the documentation is consistent with itself and with the code: links, commands, test names, decisions,
+//! settings and metrics.
 
 mod guides;
 
@@ -8,18 +9,18 @@ const DECISIONS: usize = 45;
 const DECISIONS_PAGE: &str = "docs/internals/decisions.md";
 const COMMANDS_PAGE: &str = "docs/reference/commands.md";
 const SETTINGS_PAGE: &str = "docs/reference/configuration.md";
-/// Commands that no page for users has.
+/// Commands that are deliberately absent from the user documentation.
 const HIDDEN_COMMANDS: [&str; 1] = ["script-host"];
 
-/// A reference page, and the code whose names it must have.
+/// A reference page, and the source files whose names it must document.
 struct Reference {
     page: &'static str,
     sources: &'static [&'static str],
-    /// Whether a word of the sources is such a name.
+    /// Returns whether a word from the sources is a name that the page must document.
     is_name: fn(&str) -> bool,
 }
 
-/// Words in the form of an error code that are none.
+/// Words that look like error codes but are not.
 const NO_ERROR_CODES: [&str; 17] = [
     "AttestedContext",
     "AzureLogin",
@@ -79,7 +80,7 @@ const REFERENCES: [Reference; 3] = [
     },
 ];
 
-/// Error codes are several words in one, such as `ContractEnded`.
+/// Returns whether a word looks like an error code, which is a multi-word CamelCase name such as `ContractEnded`.
 fn is_error_code(word: &str) -> bool {
     let mut pairs = word.as_bytes().windows(2);
     let is_compound = pairs
@@ -88,7 +89,8 @@ fn is_error_code(word: &str) -> bool {
     is_capital && is_compound && word.bytes().all(|byte| byte.is_ascii_alphabetic()) && !NO_ERROR_CODES.contains(&word)
 }
 
-/// Returns all faults, one line each. `files` has the texts of the repository by path, `tests` the names of all functions.
+/// Returns one line for each problem in the documentation. `files` maps each repository path to its contents, and
+/// `tests` contains the names of all functions.
 pub(crate) fn complaints(files: &BTreeMap<String, String>, tests: &BTreeSet<String>) -> Vec<String> {
     let mut found = Vec::new();
     let commands = commands(files.get(COMMANDS_PAGE).map_or("", String::as_str));
@@ -110,10 +112,11 @@ pub(crate) fn complaints(files: &BTreeMap<String, String>, tests: &BTreeSet<Stri
     found
 }
 
-/// The options of each command, without dashes, by its name: `cgs contract show`. Those of all commands belong to `cgs`.
+/// Each command's options without leading dashes, keyed by full command name, such as `cgs contract show`. Global
+/// options are listed under `cgs`.
 type Commands<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
 
-/// Reads the generated page.
+/// Parses the generated command reference page.
 fn commands(page: &str) -> Commands<'_> {
     let mut commands = Commands::new();
     let mut command = "cgs";
@@ -129,13 +132,14 @@ fn commands(page: &str) -> Commands<'_> {
     commands
 }
 
-/// Cuts off what follows the name of an option: its value, or the end of a sentence.
+/// Returns the option name at the start of `text`, without any following value or punctuation.
 fn option_name(text: &str) -> &str {
     let end = text.find(|letter: char| !letter.is_ascii_lowercase() && letter != '-');
     end.and_then(|end| text.get(..end)).unwrap_or(text)
 }
 
-/// Commands that a sentence names must exist, with their options. Those in blocks are typed by a test.
+/// Checks that the commands and options mentioned in inline code exist. Commands in code blocks are skipped, because a
+/// test runs them.
 fn named_commands(page: &str, text: &str, commands: &Commands<'_>, found: &mut Vec<String>) {
     let mut is_block = false;
     for (number, line) in text.lines().enumerate() {
@@ -149,7 +153,7 @@ fn named_commands(page: &str, text: &str, commands: &Commands<'_>, found: &mut V
     }
 }
 
-/// Returns the first word of a command line that is neither a command nor an option of it.
+/// Returns the first word of a command line that is neither a known subcommand nor one of its options.
 fn unknown_word<'a>(line: &'a str, commands: &Commands<'_>) -> Option<&'a str> {
     let is_end = |word: &&str| ["--", "|", ">", "&&", ";"].contains(word);
     let mut words = line.split_whitespace().skip(1).take_while(|word| !is_end(word));
@@ -162,7 +166,7 @@ fn unknown_word<'a>(line: &'a str, commands: &Commands<'_>) -> Option<&'a str> {
                 return Some(word);
             }
             if command == "cgs" {
-                // The value of an option of all commands, which may stand before the command.
+                // Skip the value of a global option, which can appear before the subcommand.
                 words.next();
             } else {
                 is_complete = true;
@@ -187,7 +191,8 @@ fn unknown_word<'a>(line: &'a str, commands: &Commands<'_>) -> Option<&'a str> {
     None
 }
 
-/// The page of settings has each environment variable that an option reads: `env = "CGS_PROFILE"`.
+/// Checks that the settings page documents every environment variable that a CLI option reads, as in
+/// `env = "CGS_PROFILE"`.
 fn variables(files: &BTreeMap<String, String>, found: &mut Vec<String>) {
     let page = files.get(SETTINGS_PAGE).map_or("", String::as_str);
     let commands = ["crates/cgs/src/", "crates/cgs-sidecar/src/", "service/cgs-node/src/"];
@@ -210,7 +215,7 @@ fn variable_name(value: &str) -> Option<&str> {
     quoted.strip_prefix('"')?.split('"').next()
 }
 
-/// Each `` `test:NAME` `` must name an existing test.
+/// Checks that each `` `test:NAME` `` refers to an existing test.
 fn named_tests(page: &str, text: &str, tests: &BTreeSet<String>, found: &mut Vec<String>) {
     for named in text.split("`test:").skip(1).filter_map(|rest| rest.split('`').next()) {
         let is_name = !named.is_empty() && named.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
@@ -220,8 +225,8 @@ fn named_tests(page: &str, text: &str, tests: &BTreeSet<String>, found: &mut Vec
     }
 }
 
-/// Commands of the manual are in blocks that say who types them, or why nobody does. A test types them
-/// (`crates/cgs/tests/command_line/manual`).
+/// Checks that each command in the manual is in a code block that specifies who runs it, or why it is not run. A test
+/// runs these blocks (`crates/cgs/tests/command_line/manual`).
 fn untyped_commands(page: &str, text: &str, found: &mut Vec<String>) {
     let mut is_block = false;
     for (number, line) in text.lines().enumerate() {
@@ -242,7 +247,8 @@ fn untyped_commands(page: &str, text: &str, found: &mut Vec<String>) {
     }
 }
 
-/// Each decision has a row, and one that is built a test whose name starts with its number.
+/// Checks that each decision has a table row, and that each implemented decision has a test whose name starts with its
+/// number.
 fn decisions(page: &str, tests: &BTreeSet<String>, found: &mut Vec<String>) {
     for number in 1..=DECISIONS {
         let start = format!("| D{number} |");
@@ -260,7 +266,8 @@ fn decisions(page: &str, tests: &BTreeSet<String>, found: &mut Vec<String>) {
     }
 }
 
-/// Relative links must lead to a file or folder of the repository, and to a heading of it.
+/// Checks that each relative link points to an existing file or directory in the repository, and that its fragment
+/// matches a heading.
 fn links(page: &str, text: &str, files: &BTreeMap<String, String>, found: &mut Vec<String>) {
     for link in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
         if link.contains("://") || link.starts_with("mailto:") {
@@ -286,7 +293,7 @@ fn links(page: &str, text: &str, files: &BTreeMap<String, String>, found: &mut V
     }
 }
 
-/// Resolves a path relative to the folder of a page.
+/// Resolves `path` relative to the directory that contains `page`.
 pub(crate) fn resolve(page: &str, path: &str) -> String {
     let mut parts: Vec<&str> = page.split('/').collect();
     parts.pop();
@@ -300,7 +307,7 @@ pub(crate) fn resolve(page: &str, path: &str) -> String {
     parts.join("/")
 }
 
-/// The anchors of the headings, as GitHub makes them.
+/// Returns the anchors that GitHub generates for a page's headings.
 fn anchors(text: &str) -> impl Iterator<Item = String> {
     text.lines().filter(|line| line.starts_with('#')).map(|line| {
         let kept = |letter: &char| letter.is_alphanumeric() || " -_".contains(*letter);
@@ -314,7 +321,7 @@ fn anchors(text: &str) -> impl Iterator<Item = String> {
     })
 }
 
-/// Every name in the code must be on the page.
+/// Checks that a reference page mentions every relevant name from its source files.
 fn names(reference: &Reference, files: &BTreeMap<String, String>, found: &mut Vec<String>) {
     let Reference { page, sources, is_name } = reference;
     let is_test = |name: &str| name.ends_with("tests.rs") || name.contains("/tests/") || name.ends_with("testing.rs");
@@ -335,7 +342,7 @@ fn names(reference: &Reference, files: &BTreeMap<String, String>, found: &mut Ve
     }
 }
 
-/// Returns the parts of string literals, and the names that serde gives to the fields of structs.
+/// Returns the words in string literals, and the serialised names of struct fields that serde deserialises.
 fn words_of_code(text: &str) -> Vec<&str> {
     let mut words = Vec::new();
     let mut derives_deserialize = false;
@@ -350,7 +357,7 @@ fn words_of_code(text: &str) -> Vec<&str> {
         if code.starts_with("#[") || is_in_attribute {
             is_in_attribute = !code.ends_with(']');
             derives_deserialize |= code.starts_with("#[derive") && code.contains("Deserialize");
-            // Schemas have names of their own, which no setting and no error has.
+            // Ignore schemars renames, because schema names are neither settings nor error codes.
             if let Some((_, name)) = code.split_once("rename = \"")
                 && !code.starts_with("#[schemars")
             {

@@ -1,4 +1,4 @@
-//! Directories and programs.
+//! Helpers for locating directories and running programs.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -15,18 +15,18 @@ pub(crate) fn package_directory(name: &str) -> Option<PathBuf> {
     candidates.find(|directory| directory.join("Cargo.toml").exists())
 }
 
-/// The root of the repository.
+/// Returns the repository root.
 pub(crate) fn repository() -> PathBuf {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     here.parent().unwrap_or(here).to_path_buf()
 }
 
-/// The target directory.
+/// Returns Cargo's target directory.
 pub(crate) fn target() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| repository().join("target"), PathBuf::from)
 }
 
-/// The cargo that runs this program, with its toolchain.
+/// Returns a command for the same Cargo and toolchain that run this program.
 pub(crate) fn cargo() -> Command {
     let program = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(program);
@@ -34,7 +34,7 @@ pub(crate) fn cargo() -> Command {
     command
 }
 
-/// Runs a program, and fails unless that succeeds.
+/// Runs a command, and returns an error if it fails.
 pub(crate) fn succeed(command: &mut Command) -> Result<()> {
     let status = command.status().map_err(|why| format!("{command:?}: {why}"))?;
     if status.success() {
@@ -44,10 +44,10 @@ pub(crate) fn succeed(command: &mut Command) -> Result<()> {
     }
 }
 
-/// Less free space than this, in KiB, and builds or tests fail for that alone.
+/// Free disk space in KiB below which builds or tests fail for lack of space.
 const LITTLE_SPACE: u64 = 2 << 20;
 
-/// Names how much space is left if that is too little for a build and its tests.
+/// Returns a warning with the remaining disk space if it is too little for a build and its tests.
 pub(crate) fn lack_of_space() -> Option<String> {
     let measured = Command::new("df").arg("-Pk").arg(repository()).output().ok()?;
     let free = free_space(&String::from_utf8_lossy(&measured.stdout))?;
@@ -59,12 +59,13 @@ pub(crate) fn lack_of_space() -> Option<String> {
     })
 }
 
-/// Reads the available KiB from the output of `df -Pk`.
+/// Parses the available space in KiB from the output of `df -Pk`.
 fn free_space(table: &str) -> Option<u64> {
     table.lines().nth(1)?.split_whitespace().nth(3)?.parse().ok()
 }
 
-/// Installs packages into a folder unless it has the same ones. The file `packages.txt` there names them once they are complete.
+/// Calls `install` unless `folder` already contains exactly these packages. A successful installation is recorded in
+/// the folder's `packages.txt`.
 pub(crate) fn install_once(folder: &Path, packages: &str, install: impl FnOnce() -> Result<()>) -> Result<()> {
     let list = folder.join("packages.txt");
     if std::fs::read_to_string(&list).is_ok_and(|have| have == packages) {

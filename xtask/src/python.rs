@@ -1,4 +1,4 @@
-//! A virtual environment below `target/` with the Python packages of the tests.
+//! Manages the virtual environment under `target/` that contains the Python packages for the tests.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -6,44 +6,46 @@ use std::process::Command;
 use crate::Result;
 use crate::places::{install_once, succeed, target};
 
-/// Packages, each with its reason.
+/// The Python packages to install.
 const PACKAGES: [&str; 19] = [
     "ccf==6.0.28",
-    // `ccf` is incompatible with version 6.
+    // The `ccf` package is incompatible with cbor2 version 6.
     "cbor2<6",
-    // `ccf` verifies signatures in half the time with it.
+    // gmpy2 halves the time that `ccf` takes to verify signatures.
     "gmpy2==2.3.2",
-    // The conformance kit.
+    // Required by the conformance kit.
     "cryptography>=42",
-    // Two relying parties.
+    // Two independent OIDC relying parties.
     "authlib==1.9.11",
     "requests>=2.32",
     "pyjwt[crypto]==2.15.1",
-    // Generates requests from the OpenAPI description, others in each version.
+    // schemathesis generates requests from the OpenAPI description. It is pinned because each version generates
+    // different requests.
     "schemathesis==4.32.5",
-    // They sign in to clouds.
+    // The official client libraries for signing in to Azure, AWS and Google Cloud.
     "azure-identity==1.27.1",
     "botocore==1.45.5",
     "google-auth==2.63.7",
-    // Verifies receipts.
+    // An independent verifier for COSE receipts.
     "scitt-cose==0.5.0",
-    // Drives Chromium, and brings axe-core.
+    // Playwright drives Chromium, and axe-playwright provides the axe-core accessibility checks.
     "playwright==1.64.1",
     "axe-playwright-python==0.1.8",
-    // Run and read the scripts of `tests/browser` and `tests/cluster`.
+    // Tools that run, lint and type-check the scripts in `tests/browser` and `tests/cluster`.
     "pytest==9.2.0",
     "ruff==0.17.8",
     "mypy==2.5.0",
-    // Know the schemas of Kubernetes, and of the bill of materials.
+    // Schema validators for Kubernetes manifests and the SBOM.
     "kubernetes-validate==1.37.0",
     "cyclonedx-python-lib[json-validation]==11.14.0",
 ];
 
-/// The newest package of CCF, in a folder of its own beside the other one. It asks for Python 3.12, and runs on 3.11.
+/// The latest `ccf` package, installed in a separate directory from the older version. It declares that it requires
+/// Python 3.12, but runs on 3.11.
 const NEWER_CCF: &str = "ccf==7.0.22";
 
-/// The client of Microsoft's ledger for signed statements, which also verifies them, with what it needs beside the packages above. It asks
-/// for Python 3.12, and runs on 3.11.
+/// pyscitt, Microsoft's client for registering and verifying signed statements, and its dependencies that are not in
+/// `PACKAGES`. It declares that it requires Python 3.12, but runs on 3.11.
 const STATEMENTS: [&str; 7] = [
     "pyscitt==0.15.0",
     "azure-confidentialledger==1.1.1",
@@ -54,11 +56,12 @@ const STATEMENTS: [&str; 7] = [
     "jwcrypto==1.5.9",
 ];
 
-/// NVIDIA's verifier for GPUs.
+/// NVIDIA's GPU attestation verifier.
 const GPU_VERIFIER: &str = "nv-local-gpu-verifier==2.7.3";
 
-/// Returns a Python with NVIDIA's verifier: that in `variable`, or one in an environment of its own, since it asks for earlier versions of the
-/// packages above.
+/// Returns a Python interpreter that has NVIDIA's GPU verifier installed. The environment variable `variable` overrides
+/// the path. By default the verifier gets its own virtual environment, because it needs older versions of the packages
+/// in `PACKAGES`.
 pub(crate) fn gpu_verifier(variable: &str) -> Result<PathBuf> {
     if let Some(python) = std::env::var_os(variable) {
         return Ok(python.into());
@@ -72,7 +75,8 @@ pub(crate) fn gpu_verifier(variable: &str) -> Result<PathBuf> {
     Ok(python)
 }
 
-/// Returns a Python with the packages of a list and pytest, in an environment of this name.
+/// Returns the Python interpreter of the virtual environment `name`, which contains pytest and the packages in the
+/// requirements file `list`.
 pub(crate) fn with_requirements(list: &Path, name: &str) -> Result<PathBuf> {
     let directory = target().join(name);
     let python = directory.join("bin/python");
@@ -90,7 +94,8 @@ pub(crate) fn with_requirements(list: &Path, name: &str) -> Result<PathBuf> {
     Ok(python)
 }
 
-/// Creates the environment if it is missing or has other packages, and returns its Python.
+/// Returns the Python interpreter of the main test environment, creating the environment if it is missing or its
+/// packages are out of date.
 pub(crate) fn environment() -> Result<PathBuf> {
     let directory = target().join("venv");
     let python = directory.join("bin/python");
@@ -115,7 +120,7 @@ fn add_statements(python: &Path, folder: &Path) -> Result<()> {
     })
 }
 
-/// Returns a command that runs a Python tool in a folder, and keeps its caches out of it.
+/// Returns a command that runs a Python tool in `folder` without writing caches there.
 pub(crate) fn tool(python: &Path, folder: &Path, words: &[&str]) -> Command {
     let mut command = Command::new(python);
     command.current_dir(folder).arg("-m").args(words);
@@ -131,7 +136,7 @@ fn make_environment(directory: &Path) -> Result<()> {
 
 fn pip_install(python: &Path) -> Command {
     let mut command = Command::new(python);
-    // Python compiles a module when it is first imported. Most never are.
+    // Skip precompilation. Python compiles a module on first import, and most modules are never imported.
     command.args(["-m", "pip", "install", "--quiet", "--no-compile"]);
     command
 }

@@ -1,4 +1,4 @@
-//! The steps of a task, with their durations and test counts.
+//! Collects and summarises the steps of a task, with their durations and test counts.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -6,26 +6,26 @@ use std::time::{Duration, Instant};
 
 use crate::{Result, places::lack_of_space};
 
-/// A test program that takes longer has a line of its own in the summary.
+/// A test binary that runs for at least this long gets its own line in the summary.
 const SLOW: Duration = Duration::from_secs(10);
 
 /// If this variable is set, as it is in `.ci/run`, a tool that cannot be installed is a failure.
 const REQUIRE_TOOLS: &str = "CGS_REQUIRE_TOOLS";
 
-/// The steps so far.
+/// The results of the steps that have run so far.
 #[derive(Default)]
 pub(crate) struct Report {
     passed: u64,
     failed: u64,
     lines: Vec<String>,
-    /// Titles of failed steps, and the commands that repeat them.
+    /// The title of each failed step, and the command that reruns it.
     failures: Vec<(String, String)>,
     /// The name and reason of each test or check that did not run.
     skipped: Vec<(String, String)>,
 }
 
 impl Report {
-    /// Runs a program that counts as one test.
+    /// Runs a command and records it as a single test.
     pub(crate) fn check(&mut self, title: &str, again: &str, command: &mut Command) -> Result<()> {
         headline(title);
         let started = Instant::now();
@@ -34,7 +34,8 @@ impl Report {
         Ok(())
     }
 
-    /// Runs a build that counts as one test. Each target with warnings is a failure; false if there is none to run.
+    /// Runs a build and records it as a single test. Each target with warnings counts as a failure. Returns `false` if
+    /// the build itself failed.
     pub(crate) fn build(&mut self, title: &str, again: &str, command: &mut Command) -> Result<bool> {
         headline(title);
         let started = Instant::now();
@@ -98,7 +99,7 @@ impl Report {
         self.add(&title, again, others, outcome.passed, outcome.failed);
     }
 
-    /// Runs a check of this program; every complaint is a failure.
+    /// Runs a check that is built into xtask. Each problem that it returns counts as a failure.
     pub(crate) fn complaints(
         &mut self,
         title: &str,
@@ -131,13 +132,14 @@ impl Report {
             .push(format!("{:7}{:7.1} s  {title}", verdict(failed), took.as_secs_f64()));
     }
 
-    /// The numbers of passed and failed tests so far.
+    /// Returns the number of passed and failed tests so far.
     #[cfg(test)]
     pub(crate) fn counts(&self) -> (u64, u64) {
         (self.passed, self.failed)
     }
 
-    /// Prints all steps, the commands that repeat the failed ones, and, as the last line, the counts. True if none failed.
+    /// Prints all steps, the commands that rerun failed steps, and the test counts as the last line. Returns `true` if
+    /// nothing failed.
     pub(crate) fn finish(self) -> bool {
         headline("Summary");
         for line in &self.lines {
@@ -158,25 +160,27 @@ impl Report {
     }
 }
 
-/// The result of `cargo test`.
+/// The result of a `cargo test` run.
 pub(crate) struct Outcome {
     took: Duration,
     passed: u64,
     failed: u64,
     /// The name and reason of each ignored test.
     ignored: Vec<(String, String)>,
-    /// The slow ones of several test programs.
+    /// The slow test binaries, if the run included more than one binary.
     slow: Vec<Program>,
 }
 
 impl Outcome {
-    /// Runs `cargo test`. `show` gets each line of its output, but those of passed tests.
+    /// Runs `cargo test`, and passes each output line to `show` except for the lines that report passed tests.
     pub(crate) fn of(command: &mut Command, mut show: impl FnMut(&str)) -> Result<Self> {
         let started = Instant::now();
-        // Cargo names the test program on one stream, and the program reports on the other.
+        // Merge stdout and stderr, because Cargo prints the test binary's name on one stream and the binary reports
+        // results on the other.
         let (output, input) = std::io::pipe()?;
         let mut child = command.stdout(input.try_clone()?).stderr(input).spawn()?;
-        // The pipe ends when all write ends are closed, and the command keeps its own until it is replaced.
+        // Replace the command's handles to close its write ends of the pipe. The reader only sees EOF once all write
+        // ends are closed.
         command.stdout(Stdio::null()).stderr(Stdio::null());
         let mut passed = 0;
         let mut failed = 0;
@@ -213,7 +217,7 @@ impl Outcome {
     }
 }
 
-/// A finished or running test program.
+/// A test binary that is running or has finished.
 struct Program {
     name: String,
     began: Instant,
@@ -221,7 +225,7 @@ struct Program {
     failed: u64,
 }
 
-/// The test programs of one command, one after the other.
+/// The test binaries that one command runs, in order.
 #[derive(Default)]
 struct Programs(Vec<Program>);
 
@@ -250,7 +254,7 @@ impl Programs {
         }
     }
 
-    /// The slow ones of several programs.
+    /// Returns the slow test binaries, or none if only one binary ran.
     fn slow(mut self) -> Vec<Program> {
         self.end();
         if self.0.len() == 1 {
@@ -269,12 +273,13 @@ fn headline(title: &str) {
     println!("\n=== {title}");
 }
 
-/// Whether a line is like "warning: `kv` (lib) generated 2 warnings".
+/// Returns whether a line is Cargo's warning summary, such as "warning: `kv` (lib) generated 2 warnings".
 fn has_warnings(line: &str) -> bool {
     line.starts_with("warning: `") && line.contains(" generated ")
 }
 
-/// The test program in a line like `     Running tests/cluster/main.rs (target/debug/deps/cluster-0a1b2c)`.
+/// Extracts the test binary's name from a line such as `     Running tests/cluster/main.rs
+/// (target/debug/deps/cluster-0a1b2c)`.
 fn running(line: &str) -> Option<&str> {
     if line.starts_with("   Doc-tests ") {
         return Some("examples in the documentation");
@@ -291,7 +296,7 @@ pub(crate) fn parse_ignored(line: &str) -> Option<(&str, Option<&str>)> {
     Some((name.trim_end_matches(" - should panic"), rest.strip_prefix(", ")))
 }
 
-/// The counts in a line like `test result: ok. 12 passed; 0 failed; 0 ignored; …`.
+/// Extracts the passed and failed counts from a line such as `test result: ok. 12 passed; 0 failed; 0 ignored; …`.
 fn counted(line: &str) -> Option<(u64, u64)> {
     let (_, counts) = line.strip_prefix("test result: ")?.split_once(". ")?;
     let number = |unit: &str| {
@@ -322,7 +327,7 @@ mod tests {
         assert_eq!(counted("running 3 tests"), None);
     }
 
-    /// Returns a command that prints what a test program prints.
+    /// Returns a command that imitates a test binary by printing `text` and exiting with `exit`.
     fn prints(text: &str, exit: u8) -> Command {
         let mut command = Command::new("sh");
         command.args(["-c", &format!("printf '%s' \"$0\"; exit {exit}"), text]);

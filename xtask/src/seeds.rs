@@ -1,4 +1,4 @@
-//! `cargo xtask seeds`: simulations at full length, of which `cargo xtask test` runs a short form.
+//! `cargo xtask seeds`: runs the simulations at full length. `cargo xtask test` runs short versions of them.
 
 use std::process::Command;
 
@@ -6,20 +6,19 @@ use crate::places::{cargo, repository};
 use crate::report::Report;
 use crate::{Result, python};
 
-/// The suite of tests in Python: those of `packages/PACKAGE`.
+/// The suite name that selects the Python tests in `packages/PACKAGE`.
 const PYTHON: &str = "pytest";
 
-/// A test that can run for longer.
+/// A simulation test that supports a longer run than its default.
 struct Simulation {
     package: &'static str,
-    /// The name of the file or directory in `tests`, or `lib`.
+    /// The name of the test file or directory under `tests`, or `lib` for unit tests.
     suite: &'static str,
     test: &'static str,
     length: Length,
 }
 
 impl Simulation {
-    /// Returns the command that runs the test.
     fn command(&self) -> Result<Command> {
         if self.suite == PYTHON {
             let folder = repository().join("packages").join(self.package);
@@ -39,12 +38,12 @@ impl Simulation {
     }
 }
 
-/// How to request the full length.
+/// How to make a simulation run at full length.
 #[derive(Clone, Copy)]
 enum Length {
-    /// The number of seeds unless `--count` is given: some minutes on two processors.
+    /// Run this many seeds unless `--count` is given. The default takes a few minutes on two CPUs.
     Seeds(u64),
-    /// All cases instead of samples; an environment variable with its value.
+    /// Run all cases instead of a sample, by setting this environment variable to this value.
     Whole(&'static str, &'static str),
 }
 
@@ -166,7 +165,7 @@ const SIMULATIONS: &[Simulation] = &[
     },
 ];
 
-/// The simulations among the unit tests of libraries.
+/// Returns the names of the simulations that are library unit tests.
 pub(crate) fn among_unit_tests() -> impl Iterator<Item = &'static str> {
     SIMULATIONS
         .iter()
@@ -226,8 +225,8 @@ fn known(name: &str) -> Result<String> {
     .into())
 }
 
-/// Runs the tests in turn, each on all processors; true if none fails. A failing seed is printed with the command that
-/// repeats it.
+/// Runs the simulations one at a time, each on all CPUs. Returns `true` if none fails. A failing seed is printed with
+/// the command that reproduces it.
 pub(crate) fn run(words: &[&str]) -> Result<bool> {
     let options = Options::parse(words)?;
     let mut report = Report::default();
@@ -297,17 +296,17 @@ mod tests {
         }
     }
 
-    /// All files of a directory, or the one file of that name.
+    /// Returns the concatenated contents of all files under `place`, or of the single source file with that name.
     fn sources(place: &Path) -> String {
         match std::fs::read_dir(place) {
             Ok(entries) => entries.map(|entry| sources(&entry.unwrap().path())).collect(),
-            // Compiled Python is no text.
+            // Ignore read errors, because compiled Python files are not UTF-8.
             Err(_) if place.is_file() => std::fs::read_to_string(place).unwrap_or_default(),
             Err(_) => std::fs::read_to_string(place.with_extension("rs")).unwrap(),
         }
     }
 
-    /// For a wrong name cargo runs no test and reports success.
+    /// If a test name is misspelt, Cargo runs no tests and still reports success.
     #[test]
     fn every_simulation_exists() {
         for one in SIMULATIONS {

@@ -1,23 +1,23 @@
-//! The suites over real processes.
+//! The list of end-to-end suites, which run real processes.
 
-/// Tests that `cargo test` runs only if they are named: a module of the program `suites`, or the program `command_line` of
-/// `cgs`.
+/// A test suite that `cargo test` runs only when it is selected explicitly. Each suite is a module of the `suites` test
+/// binary, or the `command_line` test binary of `cgs`.
 pub(crate) struct Suite {
-    /// The argument of `--only`, and the name of the module or program.
+    /// The name of the suite's module or binary, which is also the argument to `--only`.
     pub(crate) name: &'static str,
-    /// The subject, for the headline.
+    /// A description of the suite, shown in its heading.
     pub(crate) about: &'static str,
-    /// Concurrent tests; some depend on timing.
+    /// Number of tests to run concurrently. Some suites limit this because they depend on timing.
     pub(crate) threads: &'static str,
 }
 
-/// Measures times, so nothing runs beside it.
+/// The suite that measures timings, and must therefore run on its own.
 pub(crate) const ALONE: &str = "load";
 
-/// Suites that leave a processor free for most of their time: they wait for nodes that start, elect a leader or miss another one.
+/// Suites that leave the CPU mostly idle, because they wait for nodes to start, elect a leader or detect a lost node.
 pub(crate) const WAITING: [&str; 5] = ["nodes", "packages", "audit", "drill", "fork"];
 
-/// All suites. They are run from both ends, which meet among the shorter ones.
+/// All suites. Two lanes run them from opposite ends of the list, so the shorter suites are in the middle.
 pub(crate) const SUITES: &[Suite] = &[
     Suite {
         name: "conformance",
@@ -201,7 +201,7 @@ mod tests {
     use super::SUITES;
     use crate::places::repository;
 
-    /// A module that is missing here would never run.
+    /// A module that is missing from `SUITES` would never run.
     #[test]
     fn each_module_of_the_suites_is_run() {
         let program = std::fs::read_to_string(repository().join("tests/suites/tests/main.rs")).unwrap();
@@ -216,7 +216,7 @@ mod tests {
         assert_eq!(names, modules);
     }
 
-    /// `nodes::` would also run the tests of `pods::nodes`.
+    /// Test filters match substrings, so the filter `nodes::` would also run the tests in `pods::nodes`.
     #[test]
     fn no_part_of_a_suite_ends_with_the_name_of_another() {
         let tests = repository().join("tests/suites/tests");

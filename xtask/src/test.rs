@@ -1,4 +1,4 @@
-//! `cargo xtask test`: all tests.
+//! `cargo xtask test`: runs all tests.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -14,7 +14,7 @@ use crate::tools::{SYSTEM_PROGRAMS, TOOLS};
 use crate::{Result, chromium, python};
 
 const UNIT: &str = "unit";
-/// The suite that is a program of its own.
+/// The only suite that has its own test binary.
 const COMMAND_LINE: &str = "command_line";
 /// The binaries under test, each with the variable that gives its path to the tests.
 const BINARIES: [(&str, &str); 3] = [
@@ -58,17 +58,17 @@ fn step(name: &str) -> Result<String> {
     Err(format!("there is no step `{name}`; there are {}", known.join(", ")).into())
 }
 
-/// Runs the steps; true if all passed.
+/// Runs the selected test steps. Returns `true` if all pass.
 ///
-/// Every command selects the whole workspace, even for a single test: the selection determines the features of dependencies,
-/// and another one would compile many of them again.
+/// Every Cargo command selects the whole workspace, even for a single test. The package selection determines the
+/// features of dependencies, so a different selection would recompile many of them.
 pub(crate) fn run(words: &[&str]) -> Result<bool> {
     let options = Options::parse(words)?;
     let mut report = Report::default();
     if let Some(lack) = lack_of_space() {
         println!("{lack}");
     }
-    // Other programs are installed while the compiler runs.
+    // Install the external tools while the compiler runs.
     let python = std::thread::spawn(|| python::environment().map_err(|why| why.to_string()));
     let tools: Vec<_> = TOOLS
         .iter()
@@ -82,7 +82,7 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
         let programs = SYSTEM_PROGRAMS.each_ref();
         programs.map(|program| (program.name, program.ensure_installed().map_err(|err| err.to_string())))
     });
-    // Tests ask cargo about features that this build does not have, without a network.
+    // Fetch all crates up front, because some tests query Cargo offline about features that this build does not enable.
     let fetch = ["fetch", "--locked"];
     report.check(
         "Fetch: the crates of all features and targets",
@@ -95,7 +95,7 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
     if SUITES.iter().any(|suite| options.includes(suite.name)) {
         let mut suites = tests(&["--no-run", "--test", "*"]);
         if clippy_builds() {
-            // Clippy reads them, too.
+            // Also build the benchmarks, so that clippy checks them.
             suites.arg("--benches");
         }
         is_built &= report.build("Build: the suites", build, &mut suites)?;
@@ -169,7 +169,7 @@ fn unit_tests(plan: &TestPlan, report: &mut Report) -> Step {
         // Test programs with their own `main` would read a separate name as a filter.
         command.arg(format!("--skip={name}"));
     }
-    // Many tests wait for a process or a disk.
+    // Use four threads, because many tests spend their time waiting for a process or the disk.
     command.env("RUST_TEST_THREADS", "4");
     let again = "cargo xtask test --only unit".to_owned();
     Step {
@@ -207,11 +207,11 @@ fn tests(words: &[&str]) -> Command {
     command
 }
 
-/// Copies the binary, so that a concurrent build does not change the one under test.
+/// Copies the binary, so that a concurrent build cannot change the binary under test.
 fn keep_binary(name: &str) -> Result<PathBuf> {
     let kept = target().join("tested").join(name);
     std::fs::create_dir_all(target().join("tested"))?;
-    // The file of a running process cannot be overwritten, but replaced.
+    // Remove the old copy first, because the executable of a running process cannot be overwritten.
     let _ = std::fs::remove_file(&kept);
     std::fs::copy(target().join("debug").join(name), &kept)?;
     Ok(kept)

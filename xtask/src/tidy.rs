@@ -1,4 +1,4 @@
-//! The project's own rules, which no other tool checks.
+//! Enforces the project's own rules, which no other tool checks.
 
 mod cycles;
 mod sentences;
@@ -13,9 +13,9 @@ use crate::places::repository;
 use crate::{Result, pages};
 
 const MAX_LINES: usize = 800;
-/// Recorded or foreign data.
+/// Paths that are not checked, because they contain recorded or third-party data.
 const EXCLUDED: [&str; 3] = ["tests/conformance/", "tests/data/", "Cargo.lock"];
-/// Reminders, debugging aids, and paths of a single machine.
+/// Strings that must not be committed: reminders, debugging aids and machine-specific paths.
 const LEFTOVERS: [&str; 6] = [
     concat!("FIX", "ME"),
     concat!("todo", "!("),
@@ -25,7 +25,7 @@ const LEFTOVERS: [&str; 6] = [
     concat!("/wo", "rk/"),
 ];
 
-/// Returns all violations, one line each.
+/// Returns one line for each rule violation.
 pub(crate) fn complaints() -> Result<Vec<String>> {
     let root = repository();
     let mut found = Vec::new();
@@ -51,7 +51,7 @@ pub(crate) fn complaints() -> Result<Vec<String>> {
     Ok(found)
 }
 
-/// Tracked files, and untracked ones that are not ignored.
+/// Returns all tracked files, and any untracked files that are not ignored.
 fn files(root: &Path) -> Result<Vec<String>> {
     let listing = ["ls-files", "--cached", "--others", "--exclude-standard"];
     let output = Command::new("git").current_dir(root).args(listing).output()?;
@@ -86,7 +86,7 @@ fn leftovers(name: &str, text: &str, found: &mut Vec<String>) {
     }
 }
 
-/// The names of all functions of a source file, in a language that begins them with this word.
+/// Returns the names of all functions in a source file. `word` is the language's function keyword, such as `fn `.
 fn functions(text: &str, word: &str) -> Vec<String> {
     let name = |line: &str| {
         let (_, rest) = line.split_once(word)?;

@@ -1,4 +1,4 @@
-//! Programs and libraries that tests need. Each is taken from the system, or installed below `target/`.
+//! External programs and libraries that the tests need. Each is taken from the system or installed under `target/`.
 
 use std::env::consts::ARCH;
 use std::path::{Path, PathBuf};
@@ -7,22 +7,22 @@ use std::process::Command;
 use crate::places::{install_once, succeed, target};
 use crate::{Result, bubblewrap, chromium, debian, python};
 
-/// Names umoci, a tool of the Open Container Initiative, to the tests.
+/// Environment variable that passes the path of umoci, the Open Container Initiative's image tool, to the tests.
 pub(crate) const UMOCI: &str = "CGS_UMOCI";
 
-/// A certified OpenID Connect provider, a package of Node.js.
+/// The npm package of a certified OpenID Connect provider.
 const OIDC_PROVIDER: &str = "oidc-provider@9.16.1";
 
-/// Runtimes for JavaScript that take a proxy from the environment, as conda-forge has them.
+/// The conda-forge packages of JavaScript runtimes that read proxy settings from the environment.
 const JAVASCRIPT: [&str; 3] = ["nodejs=24", "bun=1.3", "deno=2"];
 
-/// A program or library.
+/// An external program or library that some tests need.
 pub(crate) struct Tool {
-    /// Environment variable that names it to the tests.
+    /// Environment variable that passes the tool's path to the tests.
     pub(crate) variable: &'static str,
     /// The name by which a test declares the tool as a prerequisite.
     pub(crate) name: &'static str,
-    /// Returns its path, which the variable can override.
+    /// Returns the tool's path. The argument is the name of the environment variable that can override it.
     pub(crate) find: fn(&str) -> Result<PathBuf>,
 }
 
@@ -126,7 +126,8 @@ impl SystemProgram {
     }
 }
 
-/// Returns the folder with oidc-provider in its `node_modules`: the one in `variable`, or one below `target/`.
+/// Returns the directory whose `node_modules` contains oidc-provider. Unless the environment variable `variable`
+/// specifies one, the package is installed under `target/`.
 fn oidc_provider(variable: &str) -> Result<PathBuf> {
     if let Some(directory) = std::env::var_os(variable) {
         return Ok(directory.into());
@@ -151,7 +152,8 @@ fn oidc_provider(variable: &str) -> Result<PathBuf> {
     Ok(directory)
 }
 
-/// Returns the folder with `JAVASCRIPT` in its `bin`: the one in `variable`, or one below `target/`.
+/// Returns the directory whose `bin` contains the `JAVASCRIPT` runtimes. Unless the environment variable `variable`
+/// specifies one, the runtimes are installed under `target/`.
 fn javascript_runtimes(variable: &str) -> Result<PathBuf> {
     if let Some(directory) = std::env::var_os(variable) {
         return Ok(directory.into());

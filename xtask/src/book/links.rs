@@ -1,7 +1,7 @@
-//! Checks the links of the built book.
+//! Checks the links in the built manual.
 //!
-//! [`crate::pages`] checks the Markdown as a Git host shows it. The book differs: it contains only the pages listed in
-//! `SUMMARY.md`, nothing outside `docs/`, and mdBook derives its own heading IDs.
+//! [`crate::pages`] checks the Markdown as a Git host renders it. The built manual differs: it contains only the pages
+//! listed in `SUMMARY.md`, nothing outside `docs/`, and mdBook derives its own heading IDs.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,10 +9,12 @@ use std::path::Path;
 use crate::Result;
 use crate::pages::resolve;
 
-/// Pages that mdBook generates. `print.html` repeats every other page, and `404.html` has links relative to the site root.
+/// Generated pages that the link check skips. `print.html` repeats every other page, and the links in `404.html` are
+/// relative to the site root.
 const GENERATED: [&str; 2] = ["404.html", "print.html"];
 
-/// The book's files by relative path, with the content of the HTML pages.
+/// The built manual's files, keyed by relative path. The value is the content of an HTML page, or empty for any other
+/// file.
 type Site = BTreeMap<String, String>;
 
 /// Returns one line for each broken link in the book at `root`.
@@ -65,7 +67,8 @@ fn fault(site: &Site, page: &str, link: &str) -> Option<&'static str> {
     (!exists).then_some("the page has no such heading")
 }
 
-/// Returns the values that follow `start` inside tags. Code samples are skipped, since their `<` is escaped.
+/// Returns the attribute values that follow `start` inside HTML tags. Code samples are skipped, because their `<`
+/// characters are escaped.
 fn attribute_values<'a>(html: &'a str, start: &'a str) -> impl Iterator<Item = &'a str> {
     let tags = html.split('<').filter_map(|rest| rest.split('>').next());
     tags.filter_map(move |tag| tag.split_once(start)?.1.split('"').next())

@@ -1,38 +1,38 @@
-//! Circles among the files of a crate: a file uses a name that another one defines, and is used by it in turn, directly or over
-//! further files. Nobody can read, test or move such files one at a time.
+//! Finds dependency cycles between the files of a crate. In a cycle, a file uses a name from another file that depends
+//! on it in turn, directly or indirectly. Such files cannot be read, tested or moved one at a time.
 //!
-//! A module consists of its children, so it may use, declare and re-export them without being in a circle with them. A name
-//! that comes through a re-export belongs to the file that defines it. Tests are left out. Methods are not followed, since a
-//! text does not say whose they are.
+//! A module is made up of its children, so it can declare, use and re-export them without forming a cycle. A
+//! re-exported name is attributed to the file that defines it. Tests are ignored. Method calls are not followed,
+//! because the source text alone does not reveal the receiver's type.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Longest chain of re-exports that is followed.
+/// Maximum length of a chain of re-exports to follow.
 const MAX_REEXPORTS: usize = 8;
 
-/// Path of a module from the root of its crate, which has the empty one.
+/// A module's path from the crate root. The root module has an empty path.
 type Module = Vec<String>;
 
-/// A source file as far as names are concerned.
+/// The names that a source file defines, imports and refers to.
 #[derive(Default)]
 struct NamedFile {
-    /// Names that the file defines.
     defined: BTreeSet<String>,
     imports: Vec<Import>,
-    /// Paths outside of imports.
+    /// Paths that appear outside `use` items.
     paths: Vec<Vec<String>>,
-    /// All words outside of imports.
+    /// All identifiers and keywords that appear outside `use` items.
     words: BTreeSet<String>,
 }
 
-/// One name of a `use` item; `*` for all names of a module.
+/// One name imported by a `use` item. The name is `*` for a glob import.
 struct Import {
     path: Vec<String>,
     name: String,
     is_public: bool,
 }
 
-/// Returns the circles of a crate, each as its sorted files. `files` has the texts by their path below `src`.
+/// Returns a crate's dependency cycles, each as a sorted list of files. `files` maps each path relative to `src` to the
+/// file's source code.
 pub(crate) fn find(files: &BTreeMap<String, String>) -> Vec<Vec<String>> {
     let names: BTreeMap<Module, &String> = files.keys().map(|file| (module_of(file), file)).collect();
     let modules: BTreeMap<Module, NamedFile> = files
@@ -62,7 +62,7 @@ pub(crate) fn find(files: &BTreeMap<String, String>) -> Vec<Vec<String>> {
         .collect()
 }
 
-/// Returns the module of a file: `a/b.rs` and `a/b/mod.rs` are `a::b`.
+/// Returns the module that a file defines. Both `a/b.rs` and `a/b/mod.rs` define `a::b`.
 fn module_of(file: &str) -> Module {
     let mut module: Module = file.trim_end_matches(".rs").split('/').map(str::to_owned).collect();
     let is_of_folder = module.last().is_some_and(|last| last == "mod");
@@ -73,7 +73,7 @@ fn module_of(file: &str) -> Module {
     module
 }
 
-/// Returns the modules that a file reaches over any number of uses.
+/// Returns the modules that `from` depends on, directly or transitively.
 fn reachable<'a>(used: &'a BTreeMap<&Module, BTreeSet<Module>>, from: &Module) -> BTreeSet<&'a Module> {
     let mut found = BTreeSet::new();
     let mut open: Vec<&Module> = used.get(from).into_iter().flatten().collect();
@@ -85,7 +85,7 @@ fn reachable<'a>(used: &'a BTreeMap<&Module, BTreeSet<Module>>, from: &Module) -
     found
 }
 
-/// Returns the modules whose names a file uses, without those below its own.
+/// Returns the modules whose names a file uses, excluding the file's own module and its descendants.
 fn uses(modules: &BTreeMap<Module, NamedFile>, module: &Module, file: &NamedFile) -> BTreeSet<Module> {
     let imported = file
         .imports
@@ -100,8 +100,9 @@ fn uses(modules: &BTreeMap<Module, NamedFile>, module: &Module, file: &NamedFile
     used
 }
 
-/// Returns the module that defines the name at the end of a path, as `from` reads it. `None` for names of other crates, and
-/// for a module itself: its names follow in other paths.
+/// Resolves `path` from the module `from`, and returns the module that defines its last segment. Returns `None` for
+/// names from other crates. Also returns `None` if the path refers to a module, because that module's items appear in
+/// other paths.
 fn definer(modules: &BTreeMap<Module, NamedFile>, from: &Module, path: &[String], depth: usize) -> Option<Module> {
     let mut at = from.clone();
     let mut rest = path;
@@ -149,7 +150,7 @@ fn definer(modules: &BTreeMap<Module, NamedFile>, from: &Module, path: &[String]
                 definer(modules, &at, &full, depth)
             })
             .next();
-        // A name that the file neither defines nor imports is of another crate, or made by a macro.
+        // A name that the file neither defines nor imports comes from another crate or is generated by a macro.
         return found.or_else(|| (!is_relative).then_some(at));
     }
     None
@@ -195,7 +196,7 @@ impl NamedFile {
         file
     }
 
-    /// Reads the tree of a `use` item from a position, and returns the one after it.
+    /// Parses the `use` tree that starts at token `at`, and returns the position after it.
     fn read_import(&mut self, tokens: &[String], mut at: usize, prefix: &[String], is_public: bool) -> usize {
         let mut path = prefix.to_vec();
         while let Some(token) = tokens.get(at) {
@@ -236,7 +237,7 @@ fn is_word(token: &str) -> bool {
     token.starts_with(|first: char| first.is_alphabetic() || first == '_')
 }
 
-/// Returns the tokens without the items after `#[cfg(test)]`.
+/// Returns the tokens with all `#[cfg(test)]` items removed.
 fn without_tests(tokens: &[String]) -> Vec<String> {
     let mut kept = Vec::new();
     let mut at = 0;
@@ -268,7 +269,7 @@ fn without_tests(tokens: &[String]) -> Vec<String> {
     kept
 }
 
-/// Returns the words, `::` and single signs of a source text, without comments and literals.
+/// Splits source code into identifiers, `::` and single punctuation characters, skipping comments and literals.
 fn tokens(text: &str) -> Vec<String> {
     let letters: Vec<char> = text.chars().collect();
     let letter = |index: usize| letters.get(index).copied().unwrap_or('\0');
@@ -289,7 +290,7 @@ fn tokens(text: &str) -> Vec<String> {
             }
             at += 1;
         } else if first == '\'' && (letter(at + 1) == '\\' || letter(at + 2) == '\'') {
-            // A letter, and no lifetime.
+            // This is a character literal, not a lifetime.
             at += if letter(at + 1) == '\\' { 3 } else { 2 };
             while at < letters.len() && letter(at) != '\'' {
                 at += 1;
@@ -314,7 +315,7 @@ fn tokens(text: &str) -> Vec<String> {
     found
 }
 
-/// Returns the position after a raw text such as `r#"…"#` that begins here.
+/// If a raw string literal such as `r#"…"#` begins at `start`, returns the position after it.
 fn end_of_raw_text(letters: &[char], start: usize) -> Option<usize> {
     let letter = |index: usize| letters.get(index).copied().unwrap_or('\0');
     let is_in_word = start > 0 && (letter(start - 1).is_alphanumeric() || letter(start - 1) == '_');
@@ -370,7 +371,7 @@ mod tests {
         let child = ("p/child.rs", "use super::P; pub struct Child(P); pub fn run() {}");
         let root = ("lib.rs", "mod p; mod user; pub use p::Child;");
         assert!(circles(&[parent, child, root]).is_empty());
-        // The child belongs to `p`, which uses the user of this child.
+        // `user` depends on a child of `p`. That only becomes a cycle once `p` also depends on `user`.
         let user = ("user.rs", "pub struct User(crate::Child);");
         assert!(circles(&[parent, child, root, user]).is_empty());
         let again = (

@@ -1,4 +1,5 @@
-//! Archives whose bytes depend on the content alone: sorted, with one time for all files.
+//! Writes reproducible tar archives. Entries are sorted and share one timestamp, so the bytes depend only on the
+//! content.
 
 use std::{
     collections::BTreeMap,
@@ -9,19 +10,18 @@ use std::{
 
 use crate::Result;
 
-/// Size of the blocks of an archive.
+/// The tar block size in bytes.
 const BLOCK: u64 = 512;
 
-/// Maximum length of a name in a header without extensions.
+/// Maximum length of a file name in a tar header without extensions.
 const MAX_NAME: usize = 100;
 
-/// Maximum size of a file in a header without extensions.
+/// Maximum file size in a tar header without extensions.
 const MAX_SIZE: u64 = 0o77_777_777_777;
 
-/// Numeric id of a user, and of the group with the same number.
+/// A numeric user ID, which is also used as the group ID.
 pub(super) type Owner = u32;
 
-/// The user that owns the system's files.
 pub(super) const ROOT: Owner = 0;
 
 #[derive(Debug, Clone)]
@@ -38,12 +38,11 @@ struct TreeEntry {
     content: Content,
 }
 
-/// Files and directories by their paths, which are relative to the root.
+/// The files and directories of an archive, keyed by path relative to the root.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Tree(BTreeMap<String, TreeEntry>);
 
 impl Tree {
-    /// Adds a directory.
     pub(super) fn directory(&mut self, path: &str, mode: u32, owner: Owner) {
         self.add(
             path,
@@ -55,7 +54,7 @@ impl Tree {
         );
     }
 
-    /// Adds a file that everybody may read.
+    /// Adds a world-readable file with the given content.
     pub(super) fn text(&mut self, path: &str, text: impl Into<Vec<u8>>) {
         self.add(
             path,
@@ -67,7 +66,7 @@ impl Tree {
         );
     }
 
-    /// Adds a copy of a file, which is read when the archive is written.
+    /// Adds a copy of the file at `from`. The file is only read when the archive is written.
     pub(super) fn copy(&mut self, path: &str, from: &Path, mode: u32) {
         self.add(
             path,
@@ -79,7 +78,7 @@ impl Tree {
         );
     }
 
-    /// Adds an entry, and the directories above it.
+    /// Adds an entry along with any missing parent directories.
     fn add(&mut self, path: &str, entry: TreeEntry) {
         for (at, _) in path.match_indices('/') {
             let above = path.get(..at).unwrap_or_default().to_owned();
@@ -92,7 +91,7 @@ impl Tree {
         self.0.insert(path.to_owned(), entry);
     }
 
-    /// Writes the archive to a new file. `time` is that of all entries, in seconds since 1970.
+    /// Writes the archive to a new file. `time` is the timestamp of every entry, in seconds since the Unix epoch.
     pub(super) fn write(&self, to: &Path, time: i64) -> Result<()> {
         let mut archive = io::BufWriter::new(File::create(to)?);
         for (path, entry) in &self.0 {
@@ -120,7 +119,7 @@ impl Tree {
     }
 }
 
-/// Returns the header of an entry in the format of POSIX (ustar).
+/// Returns an entry's header in the POSIX ustar format.
 fn header(path: &str, entry: &TreeEntry, size: u64, time: i64) -> Result<Vec<u8>> {
     let is_directory = matches!(entry.content, Content::Directory);
     let name = if is_directory {

@@ -1,7 +1,7 @@
-//! The reproducible binary.
+//! Builds the reproducible binary.
 //!
-//! All inputs except the toolchain are fixed: paths are replaced by names, dates by that of the commit, dependencies by
-//! `Cargo.lock`. The versions of the toolchain are printed with the digest.
+//! Every input except the toolchain is fixed: local paths are remapped to constant names, dates come from the commit,
+//! and dependencies come from `Cargo.lock`. The toolchain versions are printed with the digest.
 
 use std::{
     path::{Path, PathBuf},
@@ -15,7 +15,7 @@ use crate::{
     places::{cargo, repository},
 };
 
-/// Environment variables that would change the result.
+/// Environment variables that are cleared because they would change the binary.
 const FORGOTTEN: [&str; 13] = [
     "RUSTFLAGS",
     "CARGO_ENCODED_RUSTFLAGS",
@@ -31,16 +31,16 @@ const FORGOTTEN: [&str; 13] = [
     "CARGO_TARGET_DIR",
     "CARGO_RESOLVER_FEATURE_UNIFICATION",
 ];
-/// Beginnings of the names of others: settings of cargo's profiles, and of the libraries in C.
+/// Prefixes of further environment variables to clear: Cargo profile overrides and build settings for the C libraries.
 const FORGOTTEN_FAMILIES: [&str; 3] = ["CARGO_PROFILE_", "AWS_LC_SYS_", "JEMALLOC_SYS_"];
 
-/// The object file of `baseline.c`.
+/// Name of the object file compiled from `baseline.c`.
 const BASELINE: &str = "cgs-baseline.o";
 
 /// Exit code of `cgs attestation verify` for rejected evidence.
 const NOT_VERIFIED: i32 = 14;
 
-/// Writes the files of the last commit to a new directory.
+/// Exports the files of the last commit to a new directory.
 pub(super) fn export(place: &Path) -> Result<()> {
     std::fs::create_dir_all(place)?;
     let mut git = Command::new("git");
@@ -97,7 +97,7 @@ fn build_binary(binary: Binary, source: &Path, target: &Path) -> Result<()> {
         .arg("--target-dir")
         .arg(target)
         .args(["--", "-C", "link-arg=-Wl,--wrap=hypot", "-C"])
-        // By name, since the path would be another one in each directory.
+        // Link the object file by name, because its path differs between build directories.
         .arg(format!("link-arg=-l:{BASELINE}"))
         .env("LIBRARY_PATH", baseline)
         .env("CARGO_ENCODED_RUSTFLAGS", rust.join("\u{1f}"))
@@ -125,7 +125,7 @@ fn changes_the_result(variable: &str) -> bool {
     FORGOTTEN.contains(&variable) || FORGOTTEN_FAMILIES.iter().any(|family| variable.starts_with(family))
 }
 
-/// Compiles the choice of earlier versions of glibc's symbols.
+/// Compiles `baseline.c`, which selects older versions of glibc symbols.
 fn compile_baseline(directory: &Path) -> Result<()> {
     std::fs::create_dir_all(directory)?;
     let mut compiler = Command::new("cc");
@@ -135,7 +135,7 @@ fn compile_baseline(directory: &Path) -> Result<()> {
     said(compiler.arg(directory.join(BASELINE))).map(drop)
 }
 
-/// Fails if a binary accepts a report of the simulated processor, as only test builds do.
+/// Fails if the binary accepts an attestation report from the simulated CPU. Only test builds may accept such reports.
 fn check_processors(binary: &Path) -> Result<()> {
     let sample = repository().join("tests/data/attestation/simulated");
     let mut command = Command::new(binary);
@@ -154,8 +154,8 @@ fn check_processors(binary: &Path) -> Result<()> {
     .into())
 }
 
-/// Names that replace the directories of this machine in the binary. The last matching one applies, so inner directories
-/// follow outer ones.
+/// Returns pairs of a local directory and the constant name that replaces it in the binary. The last matching pair
+/// applies, so inner directories must follow outer directories.
 fn names(source: &Path, target: &Path) -> Result<Vec<(String, &'static str)>> {
     let home = std::env::var_os("HOME").map(PathBuf::from).ok_or("HOME is not set")?;
     let cargo_home = std::env::var_os("CARGO_HOME").map_or_else(|| home.join(".cargo"), PathBuf::from);
@@ -180,7 +180,7 @@ fn names(source: &Path, target: &Path) -> Result<Vec<(String, &'static str)>> {
     Ok(names)
 }
 
-/// When the last commit was made, in seconds since 1970.
+/// Returns the time of the last commit, in seconds since the Unix epoch.
 fn commit_time() -> Result<String> {
     said(
         Command::new("git")
@@ -219,7 +219,8 @@ mod tests {
         assert!(!changes_the_result("CARGO_HOME") && !changes_the_result("PATH"));
     }
 
-    /// `cargo install` and `cargo build --release` take the first of these profiles, and this task the second.
+    /// `cargo install` and `cargo build --release` use the `release` profile, and `cargo xtask dist` uses the `dist`
+    /// profile.
     #[test]
     fn binaries_for_use_are_optimised() {
         let manifest = std::fs::read_to_string(repository().join("Cargo.toml")).unwrap();
@@ -249,7 +250,7 @@ mod tests {
         }
     }
 
-    /// `cargo build -p cgs`, `cargo install` and this task select the package `cgs` alone.
+    /// `cargo build -p cgs`, `cargo install` and `cargo xtask dist` all select only the `cgs` package.
     #[test]
     fn binaries_for_use_are_built_without_the_simulated_processor() {
         let mut tree = cargo();

@@ -13,23 +13,24 @@ use super::{
 };
 use crate::{Result, binaries::Binary, places::repository};
 
-/// A library with the version that was found.
+/// A bundled library and its detected version.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Library {
     pub(super) name: &'static str,
     pub(super) version: String,
-    /// Package URL up to the version.
+    /// The part of the package URL that precedes the version.
     origin: &'static str,
     pub(super) licence: &'static str,
 }
 
-/// A library inside a crate.
+/// Describes a C library that is bundled inside the crate `user`.
 struct Known {
     user: &'static str,
     name: &'static str,
     origin: &'static str,
     licence: &'static str,
-    /// Files of the crate, each with the text before a part of the version. Without any, the crate's own version has it.
+    /// Where to find each part of the library's version: a file in the crate, and the string that precedes the part. If
+    /// empty, the version is taken from the crate's own version.
     version: &'static [(&'static str, &'static str)],
 }
 
@@ -65,7 +66,7 @@ const KNOWN: [Known; 3] = [
 ];
 
 impl Library {
-    /// Returns the package URL, which is also the reference within the document.
+    /// Returns the package URL, which also serves as the library's reference in the SBOM.
     pub(super) fn url(&self) -> String {
         format!("{}{}", self.origin, encoded(&self.version))
     }
@@ -82,7 +83,7 @@ impl Library {
     }
 }
 
-/// Returns the libraries, each with the crate that contains it.
+/// Returns all bundled libraries, each with the crate that contains it, if any.
 pub(super) fn all<'a>(
     binary: Binary,
     crates: impl Iterator<Item = &'a Crate>,
@@ -127,7 +128,7 @@ fn version(known: &Known, user: &Crate) -> Result<String> {
     Ok(parts.collect::<Result<Vec<_>>>()?.join("."))
 }
 
-/// Returns the directory into which cargo has unpacked a crate.
+/// Returns the directory in which Cargo has unpacked a crate's sources.
 pub(super) fn source(user: &Crate) -> Result<PathBuf> {
     let home = std::env::var_os("CARGO_HOME").map(PathBuf::from);
     let home = home
@@ -141,7 +142,7 @@ pub(super) fn source(user: &Crate) -> Result<PathBuf> {
         .ok_or_else(|| format!("the sources of {name} are missing: run cargo fetch"))?)
 }
 
-/// Returns the version after a text in a file.
+/// Returns the version number that follows the string `before` in a file.
 fn after(file: &Path, before: &str) -> Result<String> {
     let text = std::fs::read_to_string(file).map_err(|why| format!("{}: {why}", file.display()))?;
     let rest = text.split_once(before).map(|(_, rest)| rest).unwrap_or_default();

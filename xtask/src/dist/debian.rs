@@ -1,4 +1,4 @@
-//! The package for Debian and Ubuntu: the binary with manual, completions and a unit for systemd.
+//! Builds the Debian and Ubuntu package: the binary, man pages, shell completions and a systemd unit.
 
 use std::{fs, os::unix::fs::PermissionsExt, path::Path, process::Command};
 
@@ -6,24 +6,25 @@ use super::{Release, elf::Needs, said, set_mode};
 use crate::{Result, binaries::Binary, dist::notices, places::repository};
 
 const CONTROL: &str = include_str!("../../../deploy/debian/control");
-/// Files of `deploy/debian` and their places.
+/// Files in `deploy/debian` and their installation paths.
 const FILES: [(&str, &str); 3] = [
     ("cgs@.service", "usr/lib/systemd/system/cgs@.service"),
     ("cgs.sysusers", "usr/lib/sysusers.d/cgs.conf"),
     ("cgs.default", CONFIGURATION),
 ];
-/// The file that dpkg leaves as the administrator has changed it.
+/// The conffile, whose local changes dpkg preserves.
 const CONFIGURATION: &str = "etc/default/cgs";
-/// Scripts that dpkg runs.
+/// The maintainer scripts that dpkg runs.
 const SCRIPTS: [&str; 3] = ["prerm", "postinst", "postrm"];
-/// Shells and the places of their completions.
+/// Each shell and the installation path of its completion script.
 const COMPLETIONS: [(&str, &str); 3] = [
     ("bash", "usr/share/bash-completion/completions/cgs"),
     ("zsh", "usr/share/zsh/vendor-completions/_cgs"),
     ("fish", "usr/share/fish/vendor_completions.d/cgs.fish"),
 ];
 
-/// Place of the file with the digests of the release's images, from which `cgs` makes policies for clean rooms.
+/// Installation path of the file with this version's image digests, from which `cgs` generates container policies for
+/// clean rooms.
 const IMAGES: &str = "usr/share/cgs/images.json";
 
 /// Writes a package with the full binary, the `node` binary for the systemd unit, and the release's image digests.
@@ -43,12 +44,13 @@ pub(super) fn write(binary: &Path, node: &Path, images: Option<&Path>, to: &Path
     Ok(())
 }
 
-/// Packs the files in `tree`.
+/// Builds the `.deb` archive from the files in `tree`.
 fn archive(tree: &Path, binary: &Path, to: &Path, release: &Release, compression: &str) -> Result<()> {
     let size = unify(tree)?.div_ceil(1024);
     describe(&tree.join("DEBIAN"), size, &Needs::of(binary)?.debian()?, release)?;
     let mut command = Command::new("dpkg-deb");
-    // The time replaces later ones. Several threads would divide the compressed data by their number.
+    // `SOURCE_DATE_EPOCH` clamps later timestamps. Use one thread, because the compressed output depends on the number
+    // of threads.
     command
         .env("SOURCE_DATE_EPOCH", release.epoch.to_string())
         .env("DPKG_DEB_THREADS_MAX", "1");
@@ -58,7 +60,7 @@ fn archive(tree: &Path, binary: &Path, to: &Path, release: &Release, compression
     said(command.arg(tree).arg(to)).map(drop)
 }
 
-/// Puts all files into their places.
+/// Copies all of the package's files to their installation paths under `tree`.
 fn fill(tree: &Path, binary: &Path, node: &Path) -> Result<()> {
     let place = |name: &str| {
         let path = tree.join(name);
@@ -87,7 +89,8 @@ fn fill(tree: &Path, binary: &Path, node: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Gives all files the permissions that they have in any package, whatever the umask is, and returns their size.
+/// Recursively normalises file permissions so that they do not depend on the umask. Returns the total file size in
+/// bytes.
 fn unify(directory: &Path) -> Result<u64> {
     set_mode(directory, 0o755)?;
     let mut size = 0;
@@ -104,7 +107,7 @@ fn unify(directory: &Path) -> Result<u64> {
     Ok(size)
 }
 
-/// Writes the files for dpkg. `size` is in KiB.
+/// Writes the dpkg control files and maintainer scripts. `size` is the installed size in KiB.
 fn describe(directory: &Path, size: u64, depends: &str, release: &Release) -> Result<()> {
     fs::create_dir(directory)?;
     let control = CONTROL
@@ -131,7 +134,7 @@ mod tests {
 
     use super::{super::digest, *};
 
-    /// A directory that is removed at the end of a test.
+    /// A temporary directory that is removed on drop.
     struct Folder(PathBuf);
 
     impl Folder {
@@ -189,7 +192,8 @@ mod tests {
         assert_eq!(digest(&tree.join("usr/bin/cgs-node")).unwrap(), digest(node).unwrap());
     }
 
-    /// dpkg holds its lock meanwhile, and a node may read its whole ledger before it is ready.
+    /// An upgrade must not wait for the nodes, because dpkg holds its lock meanwhile and a node may read its whole
+    /// ledger before it is ready.
     #[test]
     fn an_upgrade_starts_the_stopped_nodes_without_waiting_for_them() {
         let Folder(folder) = &Folder::new("scripts");
@@ -249,14 +253,14 @@ mod tests {
         );
         assert!(value("ExecStart=").starts_with("/usr/bin/cgs-node "));
         assert_eq!(value("EnvironmentFile="), format!("-/{CONFIGURATION}"));
-        // The directory of the service is created by `cgs node init`, and given to the user by systemd.
+        // `cgs node init` creates the service's directory, and systemd transfers its ownership to the service user.
         assert_eq!(
             (value("WorkingDirectory="), value("StateDirectory=")),
             ("/var/lib/cgs/%i", "cgs/%i")
         );
     }
 
-    /// systemd's figure sums up what a service can do, from 0 to 100.
+    /// Checks confinement with systemd's exposure score, which rates what a service can do on a scale from 0 to 100.
     #[test]
     #[ignore = "needs systemd-analyze"]
     fn units_are_valid_and_that_of_a_node_is_confined() {
@@ -270,7 +274,7 @@ mod tests {
             let name = Path::new(unit).file_name().unwrap();
             tree.join("usr/lib/systemd/system").join(name)
         };
-        // Any program will do.
+        // Any executable can serve as a placeholder for the `cgs` binary.
         let programs = ["usr/bin/cgs", "usr/bin/cgs-node", "root/.cargo/bin/cgs"]
             .map(|program| ("debian/prerm", tree.join(program)));
         for (file, to) in units.map(|unit| (unit, place(unit))).into_iter().chain(programs) {

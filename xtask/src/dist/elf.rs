@@ -5,14 +5,15 @@ use std::{collections::BTreeMap, path::Path, process::Command};
 use super::said;
 use crate::Result;
 
-/// The newest glibc that the binary may need: that of RHEL 9. Debian 12 and Ubuntu 22.04 have later ones.
+/// The newest glibc version that the binary may require, which is the version in RHEL 9. Debian 12 and Ubuntu 22.04
+/// have newer versions.
 const GLIBC: [u32; 2] = [2, 34];
 
-/// Needed libraries and symbol versions.
+/// The shared libraries and symbol versions that an ELF binary requires.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Needs {
     libraries: Vec<String>,
-    /// The highest version of each family of symbols: `GLIBC`, `GCC`.
+    /// The highest required version for each symbol family, such as `GLIBC` and `GCC`.
     versions: BTreeMap<String, Vec<u32>>,
 }
 
@@ -26,13 +27,13 @@ impl Needs {
         )?)
     }
 
-    /// Reads the text of `objdump --private-headers`.
+    /// Parses the output of `objdump --private-headers`.
     fn parse(text: &str) -> Result<Self> {
         let mut needs = Self::default();
         for line in text.lines() {
             match line.split_whitespace().collect::<Vec<_>>().as_slice() {
                 ["NEEDED", library] => needs.libraries.push((*library).to_owned()),
-                // Hash, flags, index and name of a symbol version.
+                // A symbol version line has four columns: hash, flags, index and name.
                 [hash, _, _, symbols] if hash.starts_with("0x") && symbols.contains('_') => needs.add(symbols)?,
                 _ => {}
             }
@@ -55,7 +56,7 @@ impl Needs {
         Ok(())
     }
 
-    /// Fails if the binary does not run on all supported systems.
+    /// Fails if the binary needs a newer glibc than some supported system has.
     pub(super) fn check(&self) -> Result<()> {
         match self.versions.get("GLIBC") {
             Some(needed) if needed.as_slice() > GLIBC.as_slice() => {
@@ -71,7 +72,7 @@ impl Needs {
         }
     }
 
-    /// The dependencies of a Debian package.
+    /// Returns the `Depends` field for the Debian package.
     pub(super) fn debian(&self) -> Result<String> {
         let mut packages = BTreeMap::new();
         for library in &self.libraries {

@@ -1,4 +1,5 @@
-//! Container images, which are made without a container engine. The same binary, packages and sources give the same bytes.
+//! Builds container images without a container engine. The same binary, packages and sources always produce the same
+//! bytes.
 
 pub(super) mod answers;
 mod layout;
@@ -18,29 +19,29 @@ use super::{
 };
 use crate::{Result, places::repository};
 
-/// User of the processes, and its group.
+/// The user and group ID that container processes run as.
 const USER: u32 = 65532;
 
-/// Home of the user and working directory: the place for a volume with the state.
+/// The user's home and working directory, where a volume for the state is mounted.
 const DATA: &str = "data";
 
 const LICENCES: &str = "/usr/share/common-licenses/";
 
-/// An image with one layer.
+/// A single-layer container image.
 pub(super) struct Image {
-    /// Name without a registry.
+    /// The image name, without a registry.
     pub(super) name: &'static str,
     pub(super) description: &'static str,
-    /// The program of a container, with its first arguments.
+    /// The container's program and its initial arguments.
     entrypoint: Vec<String>,
     files: Tree,
-    /// Packages of Debian that files come from.
+    /// The Debian packages that the image's files come from.
     pub(super) packages: Vec<Package>,
-    /// Packages for Python.
+    /// The Python packages in the image.
     pub(super) wheels: Vec<Wheel>,
 }
 
-/// A package for Python, as it is published.
+/// A published Python package.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Wheel {
     pub(super) name: String,
@@ -49,13 +50,15 @@ pub(super) struct Wheel {
 }
 
 impl Image {
-    /// Returns an image that has the directories and the user of every one.
+    /// Creates an image that contains only the directories and the user that all images share.
     fn new(name: &'static str, description: &'static str, entrypoint: &[&str]) -> Result<Self> {
         let mut files = Tree::default();
-        // Open to other users, whom some clusters choose: a process starts in this directory. Secret files protect themselves.
+        // The working directory is accessible to all users, because some clusters run the process under a different
+        // user ID. Secret files have their own restrictive permissions.
         files.directory(DATA, 0o755, USER);
         files.directory("tmp", 0o1777, ROOT);
-        // Where the kernel's file systems are mounted, as not everything that runs a read-only image can make directories in it.
+        // Create the mount points for the kernel's file systems, because some runtimes cannot create directories in a
+        // read-only image.
         for place in ["dev", "proc", "sys"] {
             files.directory(place, 0o755, ROOT);
         }
@@ -77,7 +80,7 @@ impl Image {
         })
     }
 
-    /// Adds the needed files of packages at their places.
+    /// Adds the required files from Debian packages at their original paths.
     fn install(&mut self, packages: Vec<Package>) -> Result<()> {
         for package in packages {
             for file in &package.files {
@@ -90,7 +93,8 @@ impl Image {
         Ok(())
     }
 
-    /// Adds what scanners and lawyers have to know about a package, whose files are in the image.
+    /// Adds the metadata and licences that vulnerability scanners and licence reviews need for a package whose files
+    /// are in the image.
     fn record(&mut self, package: Package) -> Result<()> {
         describe_package(&package, &mut self.files)?;
         if let Some((file, text)) = release_file(&package.distribution) {
@@ -105,12 +109,13 @@ impl Image {
         self.files.text("usr/share/doc/cgs/notices.txt", notices);
     }
 
-    /// Returns the name of its archive. Only that of `cgs` begins like the binary.
+    /// Returns the file name of the image's archive. The `cgs-` prefix is dropped from image names, so only the `cgs`
+    /// image's archive starts like the binary's file name.
     pub(super) fn archive(&self, release: &Release) -> String {
         release.file(self.name, IMAGE)
     }
 
-    /// Writes the image as an archive.
+    /// Writes the image as an OCI archive.
     pub(super) fn write(&self, to: &Path, release: &Release) -> Result<()> {
         let parts = to.with_extension("parts");
         if parts.exists() {
@@ -124,15 +129,17 @@ impl Image {
     }
 }
 
-/// Returns the digest of an image, and the hashes of its layers for the policies of clean rooms: in words, or as JSON.
+/// Returns an image's digest and the layer hashes that container policies need. `format` selects human-readable or JSON
+/// output.
 pub(super) fn describe(binary: &Path, image: &Path, format: &str) -> Result<String> {
     let mut command = Command::new(binary);
     command.args(["deployment", "layers", "--output", format]);
     said(command.arg(image))
 }
 
-/// Returns the file by which Trivy knows a distribution, which does not read `os-release` for these. It has no point release, in
-/// which machines with the same packages may differ.
+/// Returns the path and content of the file from which Trivy identifies the distribution. Trivy does not read
+/// `os-release` for Debian or Ubuntu. The point release is omitted, because it can differ between machines with the
+/// same packages.
 fn release_file((name, release): &(String, String)) -> Option<(&'static str, String)> {
     match name.as_str() {
         "debian" => Some(("etc/debian_version", format!("{release}\n"))),
@@ -144,7 +151,7 @@ fn release_file((name, release): &(String, String)) -> Option<(&'static str, Str
     }
 }
 
-/// Adds the record of a package, from which scanners know it, and its licences.
+/// Adds a package's dpkg status record, from which scanners identify the package, and its licence files.
 fn describe_package(package: &Package, tree: &mut Tree) -> Result<()> {
     let Package {
         name,
@@ -175,13 +182,14 @@ fn describe_package(package: &Package, tree: &mut Tree) -> Result<()> {
     Ok(())
 }
 
-/// Returns the path of a file of this system in the image.
+/// Converts an absolute path on the build machine to the corresponding path in the image.
 fn relative(file: &Path) -> Result<&str> {
     let path = file.to_str().and_then(|path| path.strip_prefix('/'));
     path.ok_or_else(|| format!("{} is no absolute path in UTF-8", file.display()).into())
 }
 
-/// Compresses an archive to a file beside it, without name and time.
+/// Compresses an archive to a `.tar.gz` file in the same directory, omitting the name and timestamp from the gzip
+/// header.
 fn compress(archive: &Path) -> Result<PathBuf> {
     let compressed = archive.with_extension("tar.gz");
     let mut command = Command::new("gzip");

@@ -8,7 +8,7 @@ use std::{
 use super::said;
 use crate::Result;
 
-/// A JSON value. Objects keep the order of their members.
+/// A JSON value. Objects preserve the order of their fields.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Json {
     Number(u64),
@@ -18,7 +18,6 @@ pub(super) enum Json {
 }
 
 impl Json {
-    /// Returns an object with these members.
     pub(super) fn object<'a>(members: impl IntoIterator<Item = (&'a str, Json)>) -> Self {
         Self::Object(
             members
@@ -78,7 +77,7 @@ impl Display for Json {
     }
 }
 
-/// Returns a time in seconds since 1970 as documents have it (RFC 3339).
+/// Formats seconds since the Unix epoch as an RFC 3339 timestamp.
 pub(super) fn timestamp(epoch: i64) -> Result<String> {
     said(Command::new("date").args(["--utc", &format!("--date=@{epoch}"), "+%Y-%m-%dT%H:%M:%SZ"]))
 }

@@ -1,4 +1,4 @@
-//! The shared libraries of a binary, and Debian's packages that they come from.
+//! Finds a binary's shared libraries and the Debian packages that provide them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,21 +9,21 @@ use std::{
 use super::said;
 use crate::Result;
 
-/// A package of Debian with files that are needed.
+/// A Debian package that provides required files.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Package {
     pub(super) name: String,
     pub(super) version: String,
     pub(super) architecture: String,
-    /// Name and version of the source package, by which Debian's security advisories know it.
+    /// The source package's name and version, which Debian's security advisories refer to.
     pub(super) source: (String, String),
-    /// Name and release of the distribution, such as `debian` and `12`.
+    /// The distribution's name and release, such as `debian` and `12`.
     pub(super) distribution: (String, String),
-    /// The needed files.
+    /// The files that are required from this package.
     pub(super) files: Vec<PathBuf>,
 }
 
-/// Returns the packages of the shared libraries that some binaries load, sorted by name.
+/// Returns the packages that provide the shared libraries of `binaries`, sorted by name.
 pub(super) fn packages_of<'a>(binaries: impl IntoIterator<Item = &'a Path>) -> Result<Vec<Package>> {
     let mut libraries = BTreeSet::new();
     for binary in binaries {
@@ -56,15 +56,15 @@ fn libraries_of(binary: &Path) -> Result<Vec<String>> {
     Ok(words.map(str::to_owned).collect())
 }
 
-/// Returns the package with the certificates of public authorities, for connections to key vaults and servers of AMD.
+/// Returns the package with the public CA certificates, which are needed to connect to key vaults and AMD's servers.
 pub(super) fn authorities() -> Result<Package> {
-    // Not that of an example in the documentation.
+    // Exclude the example certificate in the package's documentation.
     package_with("ca-certificates", |file| {
         file.starts_with("/usr/share/ca-certificates/") && file.ends_with(".crt")
     })
 }
 
-/// Returns a package of this system with the files that are needed, sorted by name.
+/// Returns the installed package `name` with the files for which `is_needed` returns `true`, sorted by path.
 pub(super) fn package_with(name: &str, is_needed: impl Fn(&str) -> bool) -> Result<Package> {
     let files = said(dpkg_query().args(["--listfiles", name]))?;
     let needed = files.lines().filter(|file| is_needed(file)).map(PathBuf::from);
@@ -75,7 +75,8 @@ pub(super) fn package_with(name: &str, is_needed: impl Fn(&str) -> bool) -> Resu
 
 /// Returns the name of the package that a file belongs to.
 fn owner(file: &str) -> Result<String> {
-    // Packages before the merge of / and /usr name the one place, later ones the other.
+    // Try both paths: packages from before the `/usr` merge list the file under `/`, and later packages list it under
+    // `/usr`.
     let names = [file.to_owned(), format!("/usr{file}")];
     let found = names
         .iter()
@@ -86,7 +87,8 @@ fn owner(file: &str) -> Result<String> {
 }
 
 fn package(name: &str, files: Vec<PathBuf>) -> Result<Package> {
-    // Prints the files that differ from the package. Some versions also fail then.
+    // `dpkg --verify` prints the files that differ from the package. Ignore its exit code, because only some versions
+    // fail in that case.
     let changed = Command::new("dpkg").args(["--verify", name]).output()?.stdout;
     let changed = String::from_utf8_lossy(&changed);
     let is_changed = |file: &&PathBuf| changed.lines().any(|line| line.split(' ').next_back() == file.to_str());
@@ -115,7 +117,7 @@ fn package(name: &str, files: Vec<PathBuf>) -> Result<Package> {
     })
 }
 
-/// Returns name and release of this system.
+/// Returns the name and release of the build machine's distribution.
 fn distribution() -> Result<(String, String)> {
     let text = std::fs::read_to_string("/etc/os-release")?;
     let field = |name: &str| {

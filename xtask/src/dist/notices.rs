@@ -12,15 +12,16 @@ use super::{
 };
 use crate::{Result, binaries::Binary, places::repository};
 
-/// How the names of such files begin.
+/// Lower-case file name prefixes that identify licence files.
 const NAMES: [&str; 6] = ["license", "licence", "copying", "copyright", "notice", "unlicense"];
 
-/// Folders of crates whose content is not linked.
+/// Directories inside crates whose contents are not linked into the binary.
 const UNUSED: [&str; 6] = ["tests", "benches", "examples", "fuzz", "googletest", "wasi-libc"];
 
 const RULE: &str = "\n--------------------------------------------------------------------------------\n\n";
 
-/// Returns the project's licence, then each other text once, after the names of the crates that have it.
+/// Returns the project's licence, followed by each distinct third-party licence text and the names of the crates that
+/// use it.
 pub(super) fn notices(binary: Binary) -> Result<String> {
     let mut users: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for one in crates(&tree(binary)?).0.values() {
@@ -55,7 +56,7 @@ pub(super) fn notices(binary: Binary) -> Result<String> {
         + &others.collect::<String>())
 }
 
-/// Adds the files with licences in a directory, in the order of their names.
+/// Recursively adds the licence files under `directory` to `found`, sorted by name.
 fn find(directory: &Path, found: &mut Vec<PathBuf>) -> Result<()> {
     let mut entries = fs::read_dir(directory)?.collect::<std::io::Result<Vec<_>>>()?;
     entries.sort_unstable_by_key(fs::DirEntry::file_name);

@@ -1,4 +1,5 @@
-//! The bill of materials, in CycloneDX 1.6: crates, the libraries inside them, and the packages in the image.
+//! Writes the software bill of materials (SBOM) in CycloneDX 1.6 format. It lists the crates, the libraries bundled in
+//! them, and the packages in the images.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,13 +19,13 @@ use crate::{
     places::{cargo, repository},
 };
 
-/// Reference to the binary within the document.
+/// The binary's `bom-ref` in the SBOM.
 const BINARY: &str = "cgs";
 
-/// Crates of the other allocator, which this build does not use.
+/// Crates of the alternative allocator, which this build does not use.
 const UNUSED: [&str; 2] = ["mimalloc", "libmimalloc-sys"];
 
-/// Components with their dependencies, by references within the document.
+/// The dependency graph, which maps each component's `bom-ref` to the references of its dependencies.
 type Graph = BTreeMap<String, BTreeSet<String>>;
 
 /// A crate from a registry.
@@ -37,7 +38,7 @@ pub(super) struct Crate {
 }
 
 impl Crate {
-    /// Returns the package URL, which is also the reference within the document.
+    /// Returns the package URL, which also serves as the crate's `bom-ref`.
     pub(super) fn url(&self) -> String {
         format!("pkg:cargo/{}@{}", self.name, encoded(&self.version))
     }
@@ -80,7 +81,7 @@ pub(super) fn write(kind: Binary, binary: &Path, images: &[Image], to: &Path, re
             .insert(library.url());
         components.push(library.component());
     }
-    // Packages can be in several images.
+    // Deduplicate packages, because one package can be in several images.
     let mut in_images = BTreeMap::new();
     for image in images {
         let reference = format!("image of {}", image.name);
@@ -125,7 +126,7 @@ pub(super) fn write(kind: Binary, binary: &Path, images: &[Image], to: &Path, re
         ("components", components.into_iter().collect()),
         ("dependencies", graph.into_iter().map(dependency).collect()),
     ];
-    // The same content has the same number.
+    // Derive the serial number from the content, so that the SBOM is reproducible.
     std::fs::write(to, Json::object(content.clone()).to_string())?;
     let number = serial_number(&digest(to)?);
     let [metadata, components, dependencies] = content;
@@ -142,7 +143,8 @@ pub(super) fn write(kind: Binary, binary: &Path, images: &[Image], to: &Path, re
     Ok(std::fs::write(to, format!("{document}\n"))?)
 }
 
-/// Returns what is linked into the binary, as `cargo tree` prints it: the depth, then package, licence and repository.
+/// Returns `cargo tree` output for the crates linked into the binary. Each line contains the depth, package, licence
+/// and repository.
 pub(super) fn tree(binary: Binary) -> Result<String> {
     let mut command = cargo();
     command.env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION");
@@ -166,11 +168,12 @@ pub(super) fn tree(binary: Binary) -> Result<String> {
     said(&mut command)
 }
 
-/// Reads the crates of registries by their package URLs, and their dependencies. Those of this repository are the binary.
+/// Parses `cargo tree` output into the registry crates, keyed by package URL, and their dependency graph. This
+/// repository's crates are treated as part of the binary.
 pub(super) fn crates(tree: &str) -> (BTreeMap<String, Crate>, Graph) {
     let mut crates = BTreeMap::new();
     let mut graph = Graph::new();
-    // The references of the packages above a line.
+    // The `bom-ref` of each ancestor of the current line's package.
     let mut above: Vec<String> = Vec::new();
     for line in tree.lines() {
         let Some((depth, package)) = line.split_once(' ') else {
@@ -207,7 +210,7 @@ pub(super) fn crates(tree: &str) -> (BTreeMap<String, Crate>, Graph) {
     (crates, graph)
 }
 
-/// Returns the checksums of crates in a `Cargo.lock`, by name and version.
+/// Returns the crate checksums from a `Cargo.lock`, keyed by name and version.
 fn checksums(lock: &str) -> BTreeMap<(String, String), String> {
     let read = |package: &str| {
         let field = |name: &str| {
@@ -286,7 +289,8 @@ fn sha256(digest: &str) -> Json {
         .collect()
 }
 
-/// Returns the licences of a component. Early crates separate alternatives with a slash.
+/// Converts a licence expression to a component's `licenses` field. Older crates separate alternatives with a slash
+/// instead of `OR`.
 pub(super) fn licences(expression: &str) -> Json {
     let expression = expression.replace('/', " OR ");
     [Json::object([("expression", expression.into())])]
@@ -294,12 +298,12 @@ pub(super) fn licences(expression: &str) -> Json {
         .collect()
 }
 
-/// Returns a version as package URLs write it.
+/// Percent-encodes a version for use in a package URL.
 pub(super) fn encoded(version: &str) -> String {
     version.replace('+', "%2B").replace(':', "%3A")
 }
 
-/// Makes a UUID (version 8) of a digest.
+/// Derives a version 8 UUID from a digest.
 fn serial_number(digest: &str) -> String {
     let part = |start: usize, end: usize| digest.get(start..end).unwrap_or_default();
     format!(
@@ -355,12 +359,12 @@ mod tests {
         );
     }
 
-    /// Otherwise a library in C would be missing from the document.
+    /// Guards against a bundled C library being missing from the SBOM.
     #[test]
     fn native_libraries_are_listed() {
         let (crates, _) = crates(&tree(Binary::Full).unwrap());
         assert!(crates.len() > 100, "{}", crates.len());
-        // These have declarations only.
+        // These crates contain only bindings, and bundle no library.
         let bindings = ["cryptoki-sys", "dirs-sys", "linux-raw-sys"];
         let users: BTreeSet<&str> = crates
             .values()
@@ -408,7 +412,8 @@ mod tests {
         assert_eq!(validated.unwrap(), "None");
     }
 
-    /// Validates a component of each form and licence, since all of them take half a minute.
+    /// A Python script that validates the SBOM. It checks only one component of each shape and licence, because
+    /// validating all of them takes 30 seconds.
     const VALIDATE: &str = "import json, sys\n\
 from cyclonedx.schema import SchemaVersion\n\
 from cyclonedx.validation.json import JsonStrictValidator\n\

@@ -1,19 +1,19 @@
-//! Checks that a rendered guide tells its reader what the tests know from the code fences: what is needed beforehand, and who
-//! types each command.
+//! Checks that a rendered guide states its prerequisites and who runs each command. The tests get this information from
+//! code fence annotations, which readers cannot see.
 
 use std::collections::BTreeMap;
 
 const CONTENTS_PAGE: &str = "docs/SUMMARY.md";
 const PREREQUISITES: &str = "## Before you start";
-/// Sections whose commands are examples for look-up, which no test types.
+/// Documentation sections whose commands are reference examples, which no test runs.
 const LOOK_UP: [&str; 2] = ["docs/reference/", "docs/internals/"];
 
-/// Returns whether a page is read from start to end, with commands that a test types.
+/// Returns whether a page is a guide, which is read from start to end and whose commands a test runs.
 pub(super) fn is_guide(page: &str) -> bool {
     page.starts_with("docs/") && !LOOK_UP.iter().any(|section| page.starts_with(section))
 }
 
-/// A page that the table of contents omits is not part of the book.
+/// Checks that a page is listed in the table of contents. Unlisted pages are left out of the built manual.
 pub(super) fn listed(page: &str, files: &BTreeMap<String, String>, found: &mut Vec<String>) {
     let Some(path) = page.strip_prefix("docs/").filter(|_| page != CONTENTS_PAGE) else {
         return;
@@ -27,7 +27,8 @@ pub(super) fn listed(page: &str, files: &BTreeMap<String, String>, found: &mut V
     }
 }
 
-/// A guide with commands lists its prerequisites, and the text before a block names the actor whenever the actor changes.
+/// Checks that a guide with commands lists its prerequisites, and that whenever the actor changes, the text before the
+/// code block mentions the new actor.
 pub(super) fn prerequisites_and_actors(page: &str, text: &str, found: &mut Vec<String>) {
     let mut previous_actor = None;
     let mut prose = String::new();
@@ -40,7 +41,7 @@ pub(super) fn prerequisites_and_actors(page: &str, text: &str, found: &mut Vec<S
             continue;
         };
         is_in_block = !is_in_block;
-        // CommonMark 0.31, section 4.5: such a line does not start a code block.
+        // A fence whose info string contains a backtick does not start a code block (CommonMark 0.31, section 4.5).
         if info.contains('`') {
             found.push(format!(
                 "{page}:{}: a code fence must not contain more backticks",
@@ -63,7 +64,7 @@ pub(super) fn prerequisites_and_actors(page: &str, text: &str, found: &mut Vec<S
     }
 }
 
-/// Returns the actor in the info string of a fence, such as `helio` in `sh helio@second stays`.
+/// Returns the actor from a code fence's info string, such as `helio` in `sh helio@second stays`.
 fn actor(info: &str) -> Option<&str> {
     let word = info.split_whitespace().nth(1).filter(|word| *word != "untyped")?;
     word.split('@').next()

@@ -1,13 +1,14 @@
-//! Programs compare codes and fields: nothing is decided by the words of a sentence, which people change.
+//! Checks that product code never bases a decision on human-readable message text, because that text can be reworded.
+//! Code should compare error codes or fields instead.
 //!
-//! A search counts if it names words that are separated by a blank, or if the searched value is called `message`, `reason` and the
-//! like. Places that have no code or field to ask are in [`ALLOWED`].
+//! A string search is flagged if its pattern contains words separated by a space, or if the searched value has a name
+//! such as `message` or `reason`. [`ALLOWED`] lists the places where no code or field is available.
 
 use std::collections::BTreeMap;
 
 use super::tokens::{Token, tokens};
 
-/// Methods that look for a part of a text.
+/// String methods that search for a substring.
 const SEARCHES: [&str; 12] = [
     "contains",
     "ends_with",
@@ -22,13 +23,13 @@ const SEARCHES: [&str; 12] = [
     "trim_end_matches",
     "trim_start_matches",
 ];
-/// Names of values that are sentences for people.
+/// Variable and field names that indicate a human-readable message.
 const SENTENCES: [&str; 7] = ["detail", "headline", "message", "reason", "sentence", "title", "why"];
-/// Methods between such a name and the search, which leave the text as it is.
+/// Methods that can appear between a message's name and the search without changing the text.
 const VIEWS: [&str; 6] = ["as_deref", "as_ref", "as_str", "message", "to_string", "trim"];
 
-/// The places that may search a sentence: file, the words or the name of the value, and the reason. A row that matches nothing is a
-/// complaint, so the list only gets shorter.
+/// The permitted searches in messages, as (file, pattern or name of the searched value, reason). An entry that matches
+/// nothing is reported, so the list can only shrink.
 const ALLOWED: [(&str, &str, &str); 22] = [
     (
         "apps/audit/src/compare.rs",
@@ -142,7 +143,7 @@ const ALLOWED: [(&str, &str, &str); 22] = [
     ),
 ];
 
-/// Adds the searches that are not allowed, and the allowed ones that are gone.
+/// Adds a problem to `found` for each search that is not allowed, and for each allowlist entry that no longer matches.
 pub(super) fn complaints(files: &BTreeMap<String, String>, found: &mut Vec<String>) {
     let mut unused: Vec<(&str, &str)> = ALLOWED.iter().map(|(file, words, _)| (*file, *words)).collect();
     for (name, text) in files.iter().filter(|(name, _)| is_product(name)) {
@@ -175,11 +176,11 @@ fn is_product(name: &str) -> bool {
         && !name.split('/').any(is_test)
 }
 
-/// A place that looks for a part of a sentence.
+/// A place in the source code that searches a human-readable message.
 #[derive(Debug, PartialEq, Eq)]
 struct Search {
     line: usize,
-    /// The words, or the name of the searched value.
+    /// The search pattern, or the name of the searched value.
     words: String,
 }
 
@@ -202,7 +203,8 @@ fn searches(text: &str) -> Vec<Search> {
     found
 }
 
-/// Returns the first token of the argument if the tokens begin with a search, `.contains(` or `==`, and whether it is a call.
+/// If `tokens` starts with a search such as `.contains(` or `==`, returns whether it is a method call, and the first
+/// token of its argument.
 fn search(tokens: &[(usize, Token)]) -> Option<(bool, &Token)> {
     let mut tokens = tokens.iter().map(|(_, token)| token);
     let is_call = match (tokens.next()?, tokens.next()?) {
@@ -217,7 +219,8 @@ fn search(tokens: &[(usize, Token)]) -> Option<(bool, &Token)> {
     Some((is_call, argument))
 }
 
-/// Returns whether a text has two words with a blank between them, as sentences have, and names, labels and markup have not.
+/// Returns whether a string contains at least two words separated by spaces. This distinguishes prose from identifiers,
+/// labels and markup.
 fn is_prose(text: &str) -> bool {
     let is_word = |word: &&str| {
         let letters = word.trim_matches(|c: char| c.is_ascii_punctuation() && !"<>{}=".contains(c));
@@ -226,7 +229,8 @@ fn is_prose(text: &str) -> bool {
     text.split(' ').filter(is_word).count() > 1
 }
 
-/// Returns the name of the sentence that ends these tokens, as in `failure.message()` or `why.to_string()`.
+/// If `tokens` ends with an expression that yields a message, such as `failure.message()` or `why.to_string()`, returns
+/// the message's name.
 fn sentence_before(tokens: &[(usize, Token)]) -> Option<String> {
     let mut rest = tokens;
     loop {

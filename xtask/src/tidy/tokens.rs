@@ -1,17 +1,18 @@
-//! Rust source as names, texts and signs, as far as rules on words need it.
+//! A minimal Rust tokeniser that yields the identifiers, strings and punctuation needed by the check for searches in
+//! messages.
 
-/// A token. Numbers count as names.
+/// A token of Rust source code.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Token {
-    /// A name, keyword or number.
+    /// An identifier, keyword or number.
     Name(String),
-    /// The content of a string literal, with its escapes.
+    /// The content of a string literal, with escape sequences left as written.
     Text(String),
-    /// Any other character.
+    /// A punctuation character, or any other character that is not part of a name or literal.
     Sign(char),
 }
 
-/// Returns the tokens of a source text with their lines, without comments and character literals.
+/// Returns the tokens of Rust source code with their line numbers, skipping comments and character literals.
 pub(super) fn tokens(text: &str) -> Vec<(usize, Token)> {
     let mut found = Vec::new();
     let mut line = 1;
@@ -26,13 +27,14 @@ pub(super) fn tokens(text: &str) -> Vec<(usize, Token)> {
     found
 }
 
-/// Returns the length of the first token, and the token unless it is a comment, a blank or a character.
+/// Returns the length of the first token in `rest`, and the token itself unless it is a comment, whitespace or a
+/// character literal.
 fn next(rest: &str, first: char) -> (usize, Option<Token>) {
     if rest.starts_with("//") {
         return (rest.find('\n').unwrap_or(rest.len()), None);
     }
     if let Some((before, text)) = raw(rest).or_else(|| Some((1, quoted(rest.strip_prefix('"')?)))) {
-        // The end has the marks of the beginning, without the letters of a raw text.
+        // The closing delimiter is as long as the opening delimiter, minus the `r` or `br` prefix of a raw string.
         let marks = rest.chars().take(before).filter(|mark| !mark.is_alphabetic()).count();
         let length = before + text.len() + marks;
         return (length.min(rest.len()), Some(Token::Text(text.to_owned())));
@@ -49,7 +51,7 @@ fn next(rest: &str, first: char) -> (usize, Option<Token>) {
     (first.len_utf8(), sign)
 }
 
-/// Returns a raw text, and the length of the marks before it.
+/// If `rest` starts with a raw string literal, returns the length of its opening delimiter and its content.
 fn raw(rest: &str) -> Option<(usize, &str)> {
     let after = rest.strip_prefix('b').unwrap_or(rest).strip_prefix('r')?;
     let text = after.trim_start_matches('#');
@@ -60,7 +62,7 @@ fn raw(rest: &str) -> Option<(usize, &str)> {
     Some((rest.len() - text.len(), content))
 }
 
-/// Returns the text up to its quotation mark.
+/// Returns the content of a string literal, up to the first unescaped quotation mark.
 fn quoted(text: &str) -> &str {
     let mut is_escaped = false;
     let end = text.find(|letter| {
@@ -71,7 +73,7 @@ fn quoted(text: &str) -> &str {
     text.split_at(end.unwrap_or(text.len())).0
 }
 
-/// Returns the length of a character such as `'"'`, or 1 for the mark of a lifetime.
+/// Returns the length of a character literal such as `'"'`, or 1 if the apostrophe starts a lifetime.
 fn character(rest: &str) -> usize {
     let mut letters = rest.char_indices().skip(1);
     let is_escaped = letters.next().is_some_and(|(_, letter)| letter == '\\');

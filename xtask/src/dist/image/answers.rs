@@ -1,5 +1,5 @@
-//! The image of the program that answers questions in a clean room: Python of Debian, the published packages that it uses, and the
-//! packages of this repository.
+//! Builds the query engine image, which contains Debian's Python, the engine's published dependencies and this
+//! repository's Python packages.
 
 use std::{
     fs,
@@ -18,22 +18,22 @@ use crate::{
     places::{install_once, repository, succeed, target},
 };
 
-/// Python of this machine.
+/// Path of the build machine's Python interpreter.
 const PYTHON: &str = "/usr/bin/python3";
 
-/// Where Python of Debian looks for packages.
+/// The directory in which Debian's Python looks for packages.
 const PACKAGES: &str = "usr/lib/python3/dist-packages";
 
-/// The published packages, with their versions and digests.
+/// The requirements file that pins the published dependencies by version and digest.
 const REQUIREMENTS: &str = "packages/answers/requirements.txt";
 
-/// Folders of this repository with packages.
+/// Source directories of this repository's Python packages.
 const SOURCES: [&str; 2] = ["packages/python/src/", "packages/answers/src/"];
 
-/// The oldest system whose binaries the published packages may have.
+/// The platform tag of the wheels to download, which limits how recent a glibc their binaries may require.
 const PLATFORM: &str = "manylinux_2_28_x86_64";
 
-/// Modules of Python that need libraries which the program does not use, such as OpenSSL.
+/// Python modules that are omitted because they need libraries that the query engine does not use, such as OpenSSL.
 const LEFT_OUT: [&str; 14] = [
     "_bz2",
     "_crypt",
@@ -51,10 +51,11 @@ const LEFT_OUT: [&str; 14] = [
     "readline",
 ];
 
-/// How the names of modules begin that only Python's own tests use.
+/// Name prefixes of the modules that only Python's own tests use.
 const FOR_TESTS: [&str; 4] = ["_test", "_ctypes_test", "_xx", "xx"];
 
-/// Returns the image; `None` if the published packages could not be fetched, which is said.
+/// Builds the query engine image. If the published dependencies cannot be downloaded, prints a notice and returns
+/// `None`.
 pub(in crate::dist) fn image() -> Result<Option<Image>> {
     let python = version()?;
     let requirements = repository().join(REQUIREMENTS);
@@ -76,11 +77,12 @@ pub(in crate::dist) fn image() -> Result<Option<Image>> {
     of(&python, &wheels, &folder.join("unpacked"), &sources).map(Some)
 }
 
-/// Returns the image with some published packages, which are unpacked into a folder, and with other modules: their paths below those of the
-/// packages, and their files.
+/// Builds the image from `wheels`, which are unpacked into `folder`, and from `sources`. Each source is a module's path
+/// relative to the package directory, paired with its file.
 pub(super) fn of(python: &str, wheels: &[PathBuf], folder: &Path, sources: &[(String, PathBuf)]) -> Result<Image> {
     let program = format!("/usr/bin/python{python}");
-    // Isolated: neither variables of the host nor files in the working directory change what is loaded. Nothing compiled is written.
+    // `-I` isolates Python, so neither the host's environment variables nor files in the working directory affect what
+    // is loaded. `-B` prevents writing bytecode.
     let entrypoint = [program.as_str(), "-I", "-B", "-m", "answers"];
     let mut image = Image::new("cgs-answers", "Answers questions in a clean room", &entrypoint)?;
     let interpreter = interpreter(python, &program)?;
@@ -113,7 +115,7 @@ pub(super) fn of(python: &str, wheels: &[PathBuf], folder: &Path, sources: &[(St
 }
 
 impl Wheel {
-    /// Reads name and version in the name of the file, as the format has them.
+    /// Parses the package name and version from a wheel's file name, and computes the file's digest.
     fn read(file: &Path) -> Result<Self> {
         let text = file.file_name().unwrap_or_default().to_string_lossy();
         let mut words = text.split('-').map(str::to_owned);
@@ -134,7 +136,7 @@ pub(super) fn version() -> Result<String> {
     Ok(version.ok_or_else(missing)?.to_owned())
 }
 
-/// Returns the packages of Python with the files that the program can use.
+/// Returns Python's Debian packages, limited to the files that the query engine can use.
 fn interpreter(version: &str, program: &str) -> Result<Vec<Package>> {
     let library = format!("/usr/lib/python{version}/");
     let is_needed = |file: &str| {
@@ -159,7 +161,7 @@ fn is_library(file: &Path) -> bool {
     file.extension().is_some_and(|end| end == "so")
 }
 
-/// Fetches the published packages into an empty folder.
+/// Downloads the published dependencies into `folder`, replacing its contents.
 fn fetch(python: &str, requirements: &Path, folder: &Path) -> Result<()> {
     if folder.exists() {
         fs::remove_dir_all(folder)?;
@@ -182,7 +184,7 @@ fn fetch(python: &str, requirements: &Path, folder: &Path) -> Result<()> {
     succeed(pip.arg("--dest").arg(folder).arg("--requirement").arg(requirements))
 }
 
-/// Unpacks a wheel into a new folder.
+/// Unpacks a wheel into a new directory.
 fn unpack(wheel: &Path, folder: &Path) -> Result<()> {
     let mut python = Command::new(PYTHON);
     python.args(["-m", "zipfile", "--extract"]);
@@ -194,7 +196,7 @@ fn unpack(wheel: &Path, folder: &Path) -> Result<()> {
     }
 }
 
-/// Returns the entries of a folder in alphabetical order.
+/// Returns a directory's entries, sorted by name.
 fn entries(folder: &Path) -> Result<Vec<PathBuf>> {
     let entries = fs::read_dir(folder).map_err(|why| format!("{}: {why}", folder.display()))?;
     let mut paths = entries
@@ -204,7 +206,7 @@ fn entries(folder: &Path) -> Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-/// Returns the files of a package. What Python has compiled, and descriptions for type checkers, are left out.
+/// Returns the files of an unpacked Python package, excluding compiled bytecode and type stubs.
 fn files_below(folder: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in entries(folder)? {

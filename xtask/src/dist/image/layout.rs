@@ -31,12 +31,12 @@ struct Blob {
 }
 
 impl Blob {
-    /// Returns the path in the layout.
+    /// Returns the blob's path in the OCI layout.
     pub(super) fn path(&self) -> String {
         format!("blobs/sha256/{}", self.digest)
     }
 
-    /// Returns the members of the descriptor by which documents refer to the blob.
+    /// Returns the fields of the OCI descriptor that refers to this blob.
     fn descriptor(&self) -> [(&'static str, Json); 3] {
         let digest = format!("sha256:{}", self.digest);
         [
@@ -48,7 +48,8 @@ impl Blob {
 }
 
 impl Image {
-    /// Returns the files of a layout with the image. `parts` is a directory for those that are still to be copied.
+    /// Returns the files of the image's OCI layout. `parts` is a scratch directory for files that will be copied into
+    /// the archive later.
     pub(super) fn layout(&self, parts: &Path, release: &Release) -> Result<Tree> {
         let archive = parts.join("layer.tar");
         self.files.write(&archive, release.epoch)?;
@@ -110,7 +111,7 @@ impl Image {
         Ok(tree)
     }
 
-    /// Returns what registries and tools show about the image.
+    /// Returns the OCI labels that registries and tools display for the image.
     fn labels(&self, release: &Release) -> Result<Json> {
         let revision = said(
             Command::new("git")
@@ -127,11 +128,11 @@ impl Image {
         ]))
     }
 
-    /// Returns the configuration for containers. `layer` is the digest of the uncompressed layer.
+    /// Returns the OCI image configuration. `layer` is the digest of the uncompressed layer.
     fn config(&self, layer: &str, labels: Json, release: &Release) -> Result<Json> {
         let created = Json::from(timestamp(release.epoch)?);
         let settings = Json::object([
-            // Numbers, since Kubernetes does not read the names in an image.
+            // Use numeric IDs, because Kubernetes does not resolve user names from an image.
             ("User", format!("{USER}:{USER}").into()),
             ("Env", ["PATH=/usr/bin"].into_iter().collect()),
             ("Entrypoint", self.entrypoint.iter().map(String::as_str).collect()),

@@ -8,12 +8,12 @@ use crate::{Result, binaries::Binary, dist::libraries};
 /// Every image installs its binary as `cgs`, so that a manifest's command is the same for all of them.
 pub(super) const PROGRAM: &str = "usr/bin/cgs";
 
-/// Returns the image of a binary.
+/// Builds the image for `binary`.
 pub(in crate::dist) fn image(kind: Binary, binary: &Path) -> Result<Image> {
     let mut image = Image::new(kind.name(), kind.description(), &[&format!("/{PROGRAM}")])?;
     image.files.copy(PROGRAM, binary, 0o755);
     image.install(libraries::packages_of([binary])?)?;
-    // Not the list of this machine, which may have other authorities.
+    // Use the certificates from the Debian package, because the build machine's trust store may contain other CAs.
     let authorities = libraries::authorities()?;
     let certificates = authorities
         .files

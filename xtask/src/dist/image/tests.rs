@@ -19,13 +19,13 @@ use crate::{
 
 const STARTS_WITHIN: Duration = Duration::from_secs(30);
 
-/// Exit code of `cgs service verify` for a node that is as expected, on a platform without evidence.
+/// Exit code of `cgs service verify` when the node matches expectations but its platform provides no evidence.
 const NOT_VERIFIABLE: i32 = 12;
 
-/// Its exit code for another binary than the expected one.
+/// Exit code of `cgs service verify` when the node runs a different binary than expected.
 const NOT_AS_EXPECTED: i32 = 13;
 
-/// A directory that is removed on drop.
+/// A temporary directory that is removed on drop.
 struct Temporary(PathBuf);
 
 impl Temporary {
@@ -38,7 +38,7 @@ impl Temporary {
 
 impl Drop for Temporary {
     fn drop(&mut self) {
-        // The test has ended, and nothing depends on the files.
+        // Ignore errors, because the test has finished and nothing depends on the files.
         let _ = fs::remove_dir_all(&self.0);
     }
 }
@@ -67,7 +67,7 @@ fn images_of_the_same_binary_are_equal() {
     assert_eq!(fs::read_dir(&directory.0).unwrap().count(), 2, "nothing else is left");
 }
 
-/// Writes a package for Python as it is published.
+/// Writes a Python wheel that contains `files`.
 fn wheel(directory: &Path, name: &str, files: &[(&str, &str)]) -> PathBuf {
     let wheel = directory.join(format!("{name}-1.2-py3-none-any.whl"));
     let mut python = Command::new("/usr/bin/python3");
@@ -86,7 +86,7 @@ fn wheel(directory: &Path, name: &str, files: &[(&str, &str)]) -> PathBuf {
     wheel
 }
 
-/// The order of files in packages, and what Python has compiled, change no byte.
+/// Neither the order of files in a wheel nor compiled bytecode may change the image.
 #[test]
 #[ignore = "needs Debian's Python"]
 fn the_image_that_answers_depends_on_its_packages_alone() {
@@ -179,7 +179,7 @@ fn scanners_know_the_distribution_of_the_packages() {
     );
 }
 
-/// Runs a command in an unpacked image: read-only, as its user, with a volume.
+/// Builds a command that runs in an unpacked image, as the image's user, with a read-only root and a data volume.
 fn container(bwrap: &Path, root: &Path, volume: &Path, program: &str, command: &[&str]) -> Command {
     let mut contained = Command::new(if debian::is_root() { Path::new("setpriv") } else { bwrap });
     let user = USER.to_string();
@@ -229,7 +229,7 @@ fn container(bwrap: &Path, root: &Path, volume: &Path, program: &str, command: &
     contained
 }
 
-/// Makes the image of the tested binary and unpacks it with a tool that is not ours.
+/// Builds the image for the binary under test, and unpacks it with the independent tool umoci.
 fn unpacked(kind: Binary, binary: &Path, umoci: &Path, directory: &Path) -> PathBuf {
     let stripped = directory.join("cgs");
     let image = directory.join("image.tar");
