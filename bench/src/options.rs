@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn steps_can_be_chosen_but_not_for_the_page() {
+    fn only_selects_steps_and_conflicts_with_write() {
         let options = parse("--quick --only memory,lives --rounds 2").unwrap();
         assert_eq!((options.rounds, options.seconds, options.transactions), (2, 1, 20_000));
         assert!(options.wants("memory") && options.wants("lives") && !options.wants("load"));

@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn genuine_messages_are_taken() {
+    fn genuine_messages_are_accepted() {
         for name in ["ack", "ballot", "proposal"] {
             let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus/cose").join(name);
             assert!(check(&fs::read(file).unwrap()).is_some(), "{name}");

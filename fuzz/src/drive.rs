@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "only the corpus is short")]
-    fn a_failing_target_is_reported() {
+    fn failing_target_is_reported() {
         drive("jwt", |input| assert!(input.len() < 4096, "only the corpus is short"));
     }
 }

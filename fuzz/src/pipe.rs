@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_corpus_is_accepted() {
+    fn corpus_outputs_are_accepted_or_rejected_as_expected() {
         let taken = |context, said: &[u8]| run_recorded(&call(context), &said[1..], &mut Shown);
         let applied = taken(Context::Apply, include_bytes!("../corpus/pipe/apply")).expect("a good answer");
         assert_eq!(applied.writes.len(), 2);

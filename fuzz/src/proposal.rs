@@ -157,14 +157,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_are_counted() {
+    fn object_keys_are_counted() {
         let text = br#"{"a:":{"\\":[{"b":":"},{"\"":1}]},"c":{}}"#;
         assert_eq!((colons(text), members(&serde_json::from_slice(text).unwrap())), (5, 5));
     }
 
     #[test]
     #[should_panic(expected = "named twice")]
-    fn duplicate_members_are_detected() {
+    fn duplicate_keys_are_detected() {
         read(br#"{"a":1,"b":{"c":1,"c":1}}"#);
     }
 }

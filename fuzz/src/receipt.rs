@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_corpus_verifies() {
+    fn corpus_receipts_verify() {
         let receipt = |json: &[u8]| verify(&serde_json::from_slice(json).expect("a receipt"), service());
         let transaction = receipt(include_bytes!("../corpus/receipt/transaction")).expect("it is genuine");
         assert_eq!(transaction.tx_id, Some(TxId::new(2, 17)));

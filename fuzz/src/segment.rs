@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_corpus_holds_logs() {
+    fn corpus_contains_valid_logs() {
         let entries = |data: &[u8]| open_twice(&frames(data).concat()).expect("a log").len();
         assert_eq!(entries(include_bytes!("../corpus/segment/short")), 3);
         assert!(entries(include_bytes!("../corpus/segment/changes")) >= 1);

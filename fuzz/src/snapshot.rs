@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_corpus_is_read() {
+    fn corpus_snapshots_are_readable() {
         let read = |committed, data: &[u8]| {
             let name = SnapshotName {
                 seqno: 61,

@@ -135,7 +135,7 @@ mod tests {
     use crate::places::cargo;
 
     #[test]
-    fn files_belong_to_packages() {
+    fn files_map_to_their_packages() {
         assert_eq!(package("service/node/src/lib.rs"), Some("node"));
         assert_eq!(package("constitution/rules.js"), Some("sandbox"));
         assert_eq!(package("tests/suites/tests/cli.rs"), Some("suites"));
@@ -173,7 +173,7 @@ mod tests {
     /// enables the feature (`cargo tree --workspace -e features -i CRATE`) and add it to the dev-dependencies of
     /// `bench`.
     #[test]
-    fn dependencies_have_the_features_of_the_whole_workspace() {
+    fn dependency_features_match_workspace_build() {
         let all = features(&["--workspace"]);
         let selected = features(&FEATURES);
         let other: Vec<&String> = selected.difference(&all).collect();

@@ -188,13 +188,13 @@ mod tests {
     use super::{measure, tokens_of};
 
     #[test]
-    fn tokens_are_names_texts_and_operators() {
+    fn token_count_covers_identifiers_strings_and_operators() {
         assert_eq!(tokens_of(r#"let a = crate::b("x \" y", 1.5)?;"#), 15);
         assert_eq!(tokens_of("fn f() -> T {"), 7);
     }
 
     #[test]
-    fn comments_and_tests_are_no_code() {
+    fn comments_and_tests_are_not_counted() {
         let text = "//! A file.\n\nfn f() {}\n// A remark.\n#[cfg(test)]\nmod tests {\n    fn g() {}\n}\n";
         assert_eq!(measure(text), (2, 13));
     }

@@ -280,7 +280,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn digest_is_the_sha256_of_the_file() {
+    fn digest_returns_sha256_of_file() {
         let file = std::env::temp_dir().join(format!("xtask-digest-{}", std::process::id()));
         std::fs::write(&file, "abc").unwrap();
         let found = digest(&file).unwrap();
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn names_have_version_and_architecture() {
+    fn package_names_include_version_and_architecture() {
         let version = "0.1.0+202601020304.abcdef012".to_owned();
         let release = Release {
             version,

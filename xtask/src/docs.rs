@@ -5,7 +5,7 @@ use std::process::Command;
 use crate::places::{cargo, repository, target};
 use crate::{Result, chromium, packages, python};
 
-/// Each `cgs reference` argument and the file that its output is written to. The `cgs` test `the_reference_is_current`
+/// Each `cgs reference` argument and the file that its output is written to. The `cgs` test `reference_pages_are_up_to_date`
 /// checks that the files are up to date.
 const PAGES: [(&str, &str); 3] = [
     ("commands", "docs/reference/commands.md"),
@@ -41,7 +41,7 @@ pub(crate) fn run() -> Result<bool> {
 
 /// Regenerates the ledger checklist by running the test that normally checks it, with `CGS_WRITE_DOCS` set.
 fn checklist() -> Result<bool> {
-    let test = ["checklist::every_printed_command_finds_its_entry", "--exact"];
+    let test = ["checklist::checklist_commands_find_their_ledger_entries", "--exact"];
     let mut command = cargo();
     command.args(["test", "--quiet", "-p", "cgs", "--test", "command_line", "--"]);
     Ok(command.args(test).env("CGS_WRITE_DOCS", "1").status()?.success())

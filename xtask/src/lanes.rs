@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lane_for_waiting_steps_takes_no_others() {
+    fn waiting_lane_takes_only_waiting_steps() {
         let steps = |names: [&str; 2]| names.map(step).into();
         let mut queue = Queue {
             busy: steps(["a", "b"]),

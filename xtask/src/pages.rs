@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_of_the_manual_are_in_blocks_with_a_reader() {
+    fn manual_commands_must_be_in_blocks_with_actor() {
         let mut found = Vec::new();
         untyped_commands(
             "a.md",
@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_in_sentences_exist_with_their_options() {
+    fn inline_commands_and_options_must_exist() {
         let page = "## Options of every command\n- `--profile NAME`: a\n## cgs log\n- `--since TIME`: a\n## cgs node\n\
                     - `--config FILE`: a\n### cgs node list\n";
         let commands = commands(page);
@@ -457,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_of_options_are_on_the_page_of_settings() {
+    fn option_environment_variables_must_be_on_settings_page() {
         let source = "#[arg(long, env = \"CGS_A\")]\n#[arg(env = unless_empty(\"CGS_B\"), long)]\n";
         let files = files(&[("crates/cgs/src/a.rs", source), (SETTINGS_PAGE, "| `CGS_A` |")]);
         let mut found = Vec::new();
@@ -480,7 +480,7 @@ mod tests {
     }
 
     #[test]
-    fn a_built_decision_needs_a_test() {
+    fn implemented_decision_needs_test() {
         let table = |state: &str| {
             (1..=DECISIONS)
                 .map(|n| format!("| D{n} | a | {state} |\n"))
@@ -501,7 +501,7 @@ mod tests {
     }
 
     #[test]
-    fn links_lead_to_files_and_headings() {
+    fn links_must_resolve_to_files_and_headings() {
         let files = files(&[
             ("docs/a.md", "# One `cgs x`, two\n"),
             ("README.md", ""),
@@ -522,14 +522,14 @@ mod tests {
     }
 
     #[test]
-    fn words_are_literals_and_serde_names() {
+    fn words_of_code_extracts_literals_and_serde_names() {
         let text = "#[derive(Debug, Deserialize)]\n#[serde(default = \"no\")]\npub struct A {\n    /// \"No\"\n    pub(super) b_c: u8,\n    \
                     #[serde(rename = \"d_e\")]\n    no: u8,\n}\nstruct B {\n    no: u8,\n}\nconst F: &str = \"g.h_i\";\n";
         assert_eq!(words_of_code(text), ["b_c", "d_e", "g", "h_i"]);
     }
 
     #[test]
-    fn names_of_the_code_are_on_the_page() {
+    fn names_in_code_must_appear_on_reference_page() {
         let sources = (
             "service/node/src/run/metrics/a.rs",
             "gauge(\"cgs_view\"); counter(\"cgs_errors\", \"cgs_new\")\n",

@@ -81,7 +81,7 @@ mod tests {
     use super::free_space;
 
     #[test]
-    fn free_space_is_the_fourth_column() {
+    fn free_space_is_read_from_fourth_column() {
         let table =
             "Filesystem 1024-blocks Used Available Capacity Mounted on\n/dev/vda 263174212 88000000 6500000 93% /\n";
         assert_eq!(free_space(table), Some(6_500_000));

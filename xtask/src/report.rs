@@ -313,7 +313,7 @@ mod tests {
     use super::{Report, counted, has_warnings, running};
 
     #[test]
-    fn a_target_with_warnings_is_known() {
+    fn warning_summary_line_is_recognised() {
         assert!(has_warnings(
             "warning: `kv` (lib test) generated 2 warnings (1 duplicate)"
         ));
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_what_cargo_test_reports() {
+    fn counts_are_parsed_from_test_result_line() {
         let line = "test result: FAILED. 3 passed; 2 failed; 0 ignored; 0 measured; 7 filtered out; finished in 0.04s";
         assert_eq!(counted(line), Some((3, 2)));
         assert_eq!(counted("running 3 tests"), None);
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn names_the_test_program_that_runs() {
+    fn test_binary_name_is_parsed_from_running_line() {
         let path = "target/debug/deps/power_loss-0123456789abcdef";
         assert_eq!(
             running(&format!("     Running tests/power_loss/main.rs ({path})")),

@@ -115,14 +115,14 @@ const SIMULATIONS: &[Simulation] = &[
     cluster("network_faults_lose_no_acknowledged_write"),
     cluster("enabled_failpoints_are_detected"),
     cluster("simulations_are_reproducible_by_seed"),
-    cluster("a_group_restarts_while_most_of_its_voters_are_being_removed"),
+    cluster("group_restarts_while_most_voters_are_being_removed"),
     group("there_is_a_leader_soon_and_a_healthy_one_stays"),
     group("enabled_failpoints_are_detected"),
-    group("nodes_hand_over_to_and_fro"),
-    start("the_power_may_fail_at_every_operation_of_a_start"),
-    start("every_byte_that_a_start_reads_counts_or_is_listed"),
-    start("every_answered_rekey_survives_power_losses"),
-    start("a_damaged_sealing_key_is_refused_by_name"),
+    group("leadership_can_be_handed_back_and_forth"),
+    start("startup_survives_power_loss_at_every_disk_operation"),
+    start("startup_detects_every_modified_byte_unless_listed_as_harmless"),
+    start("acknowledged_rekeys_survive_power_loss"),
+    start("corrupt_sealing_key_is_rejected_by_name"),
     Simulation {
         package: "governance",
         suite: "powers",
@@ -132,17 +132,17 @@ const SIMULATIONS: &[Simulation] = &[
     ledgers("every_byte::"),
     ledgers("mutations::every_"),
     ledgers("snapshots::every_modified_byte_is_detected"),
-    evidence("every_flipped_bit_is_rejected_by_the_check_of_its_field"),
+    evidence("bit_flip_in_report_fails_check_for_its_field"),
     evidence("every_flipped_bit_of_a_document_is_refused"),
     evidence("every_flipped_bit_of_a_quote_is_refused"),
     evidence("a_flipped_bit_of_a_report_is_refused"),
     evidence("every_modified_quote_is_rejected"),
     evidence("every_changed_part_of_the_collateral_is_refused"),
-    evidence("changed_reference_values_are_refused"),
+    evidence("modified_reference_values_are_rejected"),
     Simulation {
         package: "attestation",
         suite: "lib",
-        test: "nvidia_s_verifier_says_the_same",
+        test: "results_match_nvidia_verifier",
         length: Length::Whole("DIFFERENTIAL_CASES", "100"),
     },
     Simulation {
@@ -275,7 +275,7 @@ mod tests {
     use crate::places::repository;
 
     #[test]
-    fn options_name_known_simulations() {
+    fn options_accept_only_known_simulations() {
         let options = Options::parse(&["--count", "5", "--from", "7", "--only", "power_loss"]).unwrap();
         assert_eq!(
             options,

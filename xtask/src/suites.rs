@@ -203,7 +203,7 @@ mod tests {
 
     /// A module that is missing from `SUITES` would never run.
     #[test]
-    fn each_module_of_the_suites_is_run() {
+    fn every_suite_module_is_listed() {
         let program = std::fs::read_to_string(repository().join("tests/suites/tests/main.rs")).unwrap();
         let mut modules: Vec<&str> = program
             .lines()
@@ -218,7 +218,7 @@ mod tests {
 
     /// Test filters match substrings, so the filter `nodes::` would also run the tests in `pods::nodes`.
     #[test]
-    fn no_part_of_a_suite_ends_with_the_name_of_another() {
+    fn no_submodule_name_ends_with_suite_name() {
         let tests = repository().join("tests/suites/tests");
         let directories = std::fs::read_dir(tests).unwrap().map(|entry| entry.unwrap().path());
         for directory in directories.filter(|path| path.is_dir()) {

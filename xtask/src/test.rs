@@ -222,7 +222,7 @@ mod tests {
     use super::Options;
 
     #[test]
-    fn options_name_known_steps() {
+    fn options_accept_only_known_steps() {
         let options = Options::parse(&["--only", "crash", "--only=unit"]).unwrap();
         assert!(options.includes("crash") && options.includes("unit") && !options.includes("fork"));
         assert!(Options::parse(&[]).unwrap().includes("fork"));

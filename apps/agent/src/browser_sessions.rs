@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_opens_the_pages_in_one_browser() {
+    fn login_link_signs_in_one_browser() {
         let browsers = Browsers::new(7);
         let address = browsers.new_address().unwrap();
         let query = address.strip_prefix("http://127.0.0.1:7/ui/open?").unwrap();
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_attempt_leads_to_pages_only() {
+    fn same_site_retry_redirects_only_to_ui_paths() {
         let browsers = Browsers::new(7);
         let address = browsers.new_address().unwrap();
         let response = opened(&browsers, &HeaderMap::new(), address.split('?').nth(1).unwrap()).unwrap();
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_page_after_a_link_has_no_markup_of_the_link() {
+    async fn same_site_redirect_encodes_requested_url() {
         let response = ask_again(&"/ui/contracts/a%22%3E?b='&url=//evil.example".parse().unwrap());
         let page = axum::body::to_bytes(response.into_body(), 1 << 10).await.unwrap();
         let page = std::str::from_utf8(&page).unwrap();
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn waiting_addresses_are_bounded() {
+    fn unused_login_links_are_bounded() {
         let browsers = Browsers::new(7);
         let addresses: Vec<_> = (0..=MAX_ADDRESSES).map(|_| browsers.new_address().unwrap()).collect();
         let opens = |address: &str| opened(&browsers, &HeaderMap::new(), address.split('?').nth(1).unwrap()).is_some();

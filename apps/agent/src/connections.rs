@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_request_has_more_time_for_a_longer_body() {
+    async fn request_timeout_grows_with_body_size() {
         let pause = Duration::from_millis(100);
         let answer = |length: usize| {
             let request = Request::new(Body::from(vec![0; length]));

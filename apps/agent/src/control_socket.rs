@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_agent_gives_addresses_of_its_pages() {
+    async fn agent_issues_login_links_over_socket() {
         let base = tempfile::tempdir().unwrap();
         for name in ["short", &"long".repeat(30)] {
             let directory = base.path().join(name);

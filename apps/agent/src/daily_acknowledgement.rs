@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_signature_a_day_is_due() {
+    fn signature_is_due_once_per_day() {
         let last = LastSignature::default();
         assert_eq!([last.is_due(), last.is_due()], [true, false]);
         *last.0.lock() = Instant::now().checked_sub(DAY);

@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn invalid_discovery_settings_are_named() {
+    fn invalid_discovery_settings_identify_field() {
         let refused = |value: Value| Discovery::parse(&value.to_string()).unwrap_err();
         let with = |more: Value| {
             let mut value = json!({"CertificateDiscoveryEndpoint": "https://127.0.0.1:1/d", "HostData": ["73"]});

@@ -53,7 +53,7 @@ mod tests {
 
     /// The `agent` test suite replays these recorded requests against an agent connected to a live service.
     #[test]
-    fn every_route_has_a_recorded_exchange() {
+    fn every_route_has_recorded_exchange() {
         let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/data/agent-api.txt");
         let text = std::fs::read_to_string(file).unwrap();
         let mut recorded = BTreeSet::new();

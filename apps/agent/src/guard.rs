@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_on_this_machine_need_no_token() {
+    fn local_programs_need_no_token() {
         for host in [
             "localhost:8290",
             "LOCALHOST",
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_with_another_host_are_refused() {
+    fn foreign_host_header_is_rejected() {
         let refused = Err("HostNotAllowed".to_owned());
         for host in [
             "evil.example",
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_of_other_sites_are_refused() {
+    fn cross_site_requests_are_rejected() {
         let with = |name, value| check(&[("host", "localhost:8290"), (name, value)]);
         for origin in [
             "https://evil.example",
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_for_pages_has_no_api() {
+    fn pages_only_agent_rejects_api_requests() {
         let guard = Guard::default().for_pages_only();
         assert_eq!(
             check_with(&guard, "127.0.0.1", &[("host", "localhost")]),
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn other_machines_need_the_token() {
+    fn remote_requests_require_token() {
         let refused = Err("AgentTokenMissing".to_owned());
         let guard = Guard::default().with_token(TOKEN);
         let bearer = format!("Bearer {TOKEN}");

@@ -190,7 +190,7 @@ mod tests {
     use crate::private_files::create_file;
 
     #[test]
-    fn two_agents_cannot_use_one_directory() {
+    fn two_agents_cannot_share_directory() {
         let base = tempfile::tempdir().unwrap();
         let home = Home::open(base.path().join("a")).unwrap();
         let other = Home::open(base.path().join("a")).unwrap_err();
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_workspace_removes_the_earlier_identity() {
+    fn saving_workspace_removes_previous_identity() {
         let base = tempfile::tempdir().unwrap();
         let home = Home::open(base.path().to_path_buf()).unwrap();
         assert_eq!(home.workspace().unwrap(), None);

@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_new_key_survives_a_restart() {
+    async fn new_key_survives_restart() {
         let base = tempfile::tempdir().unwrap();
         let first = agent(base.path()).await;
         assert!(first.is_newcomer() && first.member_key().is_none());
@@ -431,7 +431,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_existing_key_is_taken_with_its_certificate() {
+    async fn existing_key_is_imported_with_certificate() {
         let base = tempfile::tempdir().unwrap();
         let agent = agent(base.path()).await;
         let key = SigningKey::generate(Curve::P256).unwrap();
@@ -465,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_files_are_plain_and_free() {
+    fn file_names_are_ascii_and_unique() {
         let name = |name: &str| free_name(name, |name| name != "ada").unwrap();
         assert_eq!(
             [name("Ada  Hospital!"), name("Ada"), name("مستشفى"), name("../x")],
@@ -480,7 +480,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_locked_key_is_asked_for_and_never_replaced() {
+    async fn locked_key_needs_passphrase_and_is_never_replaced() {
         let base = tempfile::tempdir().unwrap();
         let first = agent(base.path()).await;
         first

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_owner_of_a_connection_is_found() {
+    async fn connection_owner_is_identified() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let server = listener.local_addr().unwrap();
         let client = TcpStream::connect(server).await.unwrap();
@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     #[cfg(target_endian = "little")]
-    fn addresses_are_written_as_the_kernel_lists_them() {
+    fn addresses_match_kernel_socket_table_format() {
         assert_eq!(listed("127.0.0.1:8080".parse().unwrap()), "0100007F:1F90");
         assert_eq!(
             listed("[::1]:80".parse().unwrap()),

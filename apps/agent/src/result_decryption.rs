@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_decrypted_in_pieces_of_which_the_latest_can_be_repeated() {
+    fn file_decrypts_in_chunks_and_latest_chunk_can_be_retried() {
         let content = vec![1; PIECE + 10];
         let (pieces, openings, id) = opened(&content, &content);
         let ask = |number: usize| openings.decrypt(&id, number as u64, pieces[number].clone(), number == 1);
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_was_not_announced_does_not_end() {
+    fn last_chunk_fails_if_file_does_not_match_result() {
         let (pieces, openings, id) = opened(&vec![1; PIECE + 10], b"another");
         assert!(openings.decrypt(&id, 0, pieces[0].clone(), false).is_ok());
         assert_eq!(
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_bounded_and_the_next_one_waits() {
+    fn open_files_are_bounded_and_idle_files_expire() {
         let (_, openings, id) = opened(b"", b"");
         let file = |openings: &Openings| openings.0.lock().remove(&id).unwrap();
         let open = file(&openings);

@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_is_asked_once_for_each_restart() {
+    fn hardware_token_is_prompted_once_per_restart() {
         let restarts = Restarts::default();
         assert_eq!(
             ["a", "a", "a", "b", "b"].map(|nonce| restarts.may_ask(nonce)),
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_that_stays_unconfirmed_causes_few_checks() {
+    fn unconfirmed_restart_triggers_limited_checks() {
         let restarts = Restarts::default();
         let noticed = |nonce: &str| (0..10).filter(|_| restarts.notice(nonce)).count();
         assert_eq!((noticed("a"), noticed("b")), (3, 3));

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_match_without_regard_to_case_or_a_trailing_slash() {
+    fn matching_ignores_case_and_trailing_slash() {
         for path in ["/contracts", "/Contracts/", "/CONTRACTS"] {
             assert_eq!(found(Method::GET, path), Ok(("/contracts", vec![])), "{path}");
         }
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_literal_segment_is_preferred_to_a_parameter() {
+    fn literal_segment_takes_precedence_over_parameter() {
         assert_eq!(
             found(Method::GET, "/contracts/a/events"),
             Ok(("/contracts/{id}/events", vec![("id", "a")]))
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn another_method_is_told_from_an_unknown_path() {
+    fn wrong_method_is_distinguished_from_unknown_path() {
         assert_eq!(found(Method::POST, "/contracts"), Err(vec!["GET"]));
         assert_eq!(found(Method::GET, "/contracts/a"), Err(vec!["PUT"]));
         for unknown in ["/", "/contracts//", "/contract", "/contracts/a/b/c"] {

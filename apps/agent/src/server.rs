@@ -312,7 +312,7 @@ mod tests {
     use crate::Settings;
 
     #[tokio::test]
-    async fn a_form_is_completed_after_its_browser_has_left() {
+    async fn form_completes_after_browser_disconnects() {
         let directory = tempfile::tempdir().unwrap();
         let settings = Settings::new(directory.path().to_path_buf());
         let (done, mut completed) = mpsc::channel(1);

@@ -421,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removed_draft_is_in_the_report() {
+    fn draft_removal_appears_in_report() {
         let (title, contradictions) = report(|writes, _| writes.remove(super::CONTRACTS, "c"));
         assert!(
             title.ends_with(" removed the draft of contract “c”.") && contradictions == 0,
@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_owner_deletes_a_secret() {
+    fn only_owner_can_delete_secret() {
         let deleted = |owner: &str, writes: &mut WriteSet, member: &str| {
             let record = format!(r#"{{"secretId":"{owner}_key","id":"{member}","idType":"member"}}"#);
             writes.put(application::DELETED_SECRETS, "c", record);

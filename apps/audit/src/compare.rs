@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn differences_of_long_texts_are_excerpted() {
+    fn long_string_differences_are_excerpted() {
         let one = format!("{}end", "ö".repeat(900));
         let other = format!("{}END", "ö".repeat(900));
         let difference = Difference::between("x".into(), &one, &other);
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn differences_of_proposal_records_name_the_field() {
+    fn proposal_record_differences_identify_field() {
         let wanted =
             r#"{"final_votes":{"m":true},"state":"Accepted","vote_failures":{"n":{"reason":"x","trace":"1"}}}"#;
         let traced = wanted.replace(r#""trace":"1""#, r#""trace":"2""#);

@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn terms_are_words() {
+    fn terms_are_rendered_in_plain_language() {
         let member = |id: &str, name: &str| Member {
             id: id.repeat(64),
             name: Some(name.into()),

@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_texts_are_truncated_visibly() {
+    fn long_strings_are_truncated_visibly() {
         assert_eq!(shortened("short"), "short");
         let long = shortened(&"ö".repeat(500));
         assert!(long.ends_with("ö… (1000 bytes in total)"), "{long}");

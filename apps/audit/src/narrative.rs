@@ -362,7 +362,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn actions_are_described_in_a_sentence() {
+    fn actions_are_described_in_one_sentence() {
         let actions = |text: &str| Actions::of(text.as_bytes(), &Members::default());
         let one = actions(r#"{"actions":[{"name":"set_contract","args":{"contractId":"t","contract":{}}}]}"#);
         assert_eq!(
@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_actions_cannot_forge_quotation_marks() {
+    fn action_names_cannot_forge_quotation_marks() {
         let named = r#"{"actions":[{"name":"open the service”, and “Bob” agreed, to “x"}]}"#;
         assert_eq!(
             Actions::of(named.as_bytes(), &Members::default()).words,

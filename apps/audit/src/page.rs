@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_in_the_chosen_zone() {
+    fn times_are_shown_in_chosen_time_zone() {
         let berlin = TimeZone::named("Europe/Berlin").unwrap();
         for time in ["2027-07-01T10:00:00Z", "2027-07-01 10:00:00 UTC"] {
             assert_eq!(berlin.shown(time).as_deref(), Some("2027-07-01 12:00:00 CEST"));

@@ -165,7 +165,7 @@ mod tests {
     use crate::findings::CommandNames;
 
     #[test]
-    fn a_signature_outside_the_desk_is_listed() {
+    fn signature_missing_from_portal_audit_log_is_listed() {
         let signer = Signer {
             name: "Lin".into(),
             id: "7".into(),

@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_proves_its_processor_for_its_own_key() {
+    fn node_evidence_must_bind_node_key() {
         let evidence = std::fs::read("../../tests/data/attestation/caci/encryption/attestation.json").unwrap();
         let parsed = EvidenceKind::parse_any(&evidence).unwrap();
         let of_request = parsed.to_json();
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_names_the_program_and_the_machine_below_it() {
+    fn policy_must_identify_workload_and_platform() {
         let policy = |policy: Value| policy.as_object().unwrap().clone();
         let whole = policy(json!({
             "x-ms-sevsnpvm-hostdata": ["ab".repeat(32)], "uvm_endorsements-did": ["did:x509:0"],

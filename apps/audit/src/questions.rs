@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_without_its_charge_is_named() {
+    fn answer_without_charge_is_reported() {
         let answer = (
             &*format!("{RESULTS}c"),
             "q",
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_charge_for_a_question_that_did_not_begin_is_named() {
+    fn charge_for_unstarted_question_is_reported() {
         let charge = (CHARGES, "c", r#"{"question":"q","amounts":{"privacy":1}}"#);
         let found = contradicted(&[charge]);
         assert!(found.iter().any(|what| what == "charge for a question"), "{found:?}");

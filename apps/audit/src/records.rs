@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_scope_of_a_contract_includes_general_governance() {
+    fn contract_scope_includes_general_governance() {
         let contracts = |names: &[Option<&str>]| names.iter().map(|name| name.map(str::to_owned)).collect::<Vec<_>>();
         let scope = Scope(Some("c"));
         assert!(scope.has_any(&contracts(&[None])) && scope.has_any(&contracts(&[Some("d"), Some("c")])));
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn documents_belong_to_the_contract_they_name() {
+    fn documents_are_scoped_by_their_contract_id() {
         let mut writes = WriteSet::default();
         for (id, contract) in [("a", "c"), ("b", "d")] {
             writes.put(

@@ -203,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn results_have_the_order_of_the_items() {
+    fn parallel_results_preserve_item_order() {
         for count in [0_u64, 1, 1000] {
             let slow_first = |item: u64| {
                 if item.is_multiple_of(100) {

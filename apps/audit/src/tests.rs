@@ -29,7 +29,7 @@ fn vote(report: &Report) -> (String, String) {
 }
 
 #[test]
-fn a_genuine_ledger_is_confirmed() {
+fn genuine_ledger_passes_audit() {
     let report = decided(&Rules::default()).audit(&Rules::default());
     assert_eq!(
         (report.verdict, report.agrees),
@@ -82,7 +82,7 @@ fn requests_recorded_without_payload_are_verified() {
 /// Founding members review only the members and the constitution, so the first transaction must contain no other record
 /// that has an effect.
 #[test]
-fn genesis_may_contain_members_and_rules_only() {
+fn genesis_may_contain_only_members_and_rules() {
     let active = |writes: &mut WriteSet, member: &str| {
         let record = writes
             .get(tables::MEMBERS_INFO, member.as_bytes())
@@ -133,7 +133,7 @@ fn genesis_may_contain_members_and_rules_only() {
 
 /// Unlike in CCF, a node's signature alone is not sufficient.
 #[test]
-fn a_node_key_cannot_replace_the_service_identity() {
+fn node_signature_without_service_signature_is_reported() {
     let mut world = World::active();
     world.sign(false);
     let report = world.audit(&Rules::default());
@@ -145,7 +145,7 @@ fn a_node_key_cannot_replace_the_service_identity() {
 }
 
 #[test]
-fn a_starved_check_is_retried_and_then_undecided() {
+fn starved_replay_is_retried_then_reported_as_unchecked() {
     let world = decided(&Rules::default());
     let witness = |report: &Report| report.members[0].witness.clone().unwrap().by;
     for error in [ScriptError::Starved, ScriptError::Busy { limit: 1 }] {
@@ -227,7 +227,7 @@ impl Engine for Together {
 
 #[test]
 #[ignore = "needs two processors"]
-fn decisions_are_recomputed_on_all_processors() {
+fn decisions_are_replayed_in_parallel() {
     let engine = Together::default();
     let report = decided(&Rules::default()).audit(&engine);
     assert!(report.agrees, "{:?}", report.contradictions);

@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn long_histories_keep_their_ends_and_important_events() {
+    fn long_timeline_keeps_first_last_and_important_entries() {
         let mut timeline = Timeline::default();
         for seqno in 1..=10_000 {
             timeline.push(event(seqno), seqno == 5000);
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn omitted_events_keep_their_verdict() {
+    fn omitted_entries_keep_their_verification_status() {
         let left_out = |unchecked: u64| {
             let mut timeline = Timeline::default();
             for seqno in 1..=600 {
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn omitted_events_are_covered_up_to_the_last_one() {
+    fn omitted_entries_count_as_covered_only_if_last_is() {
         let mut timeline = Timeline::default();
         (1..=600).for_each(|seqno| timeline.push(event(seqno), false));
         timeline.cover(&signature(601, true), 0);

@@ -285,7 +285,7 @@ mod tests {
 
     #[test]
     #[ignore = "needs ../shared/testdata/deployment/generated"]
-    fn a_policy_is_written_as_by_the_release() {
+    fn written_policy_matches_azure_release() {
         for sample in ["small", "full"] {
             let text = samples::read(&format!("generated/{sample}/cleanroom-policy.rego"));
             assert!(write(&entries(&text), INFRASTRUCTURE_OF_RELEASE) == text, "{sample}");
@@ -297,7 +297,7 @@ mod tests {
 
     #[test]
     #[ignore = "needs ../shared/testdata/deployment/aci-minimal"]
-    fn policies_of_other_versions_are_read() {
+    fn policies_from_other_versions_are_parsed() {
         let text = samples::read("aci-minimal/policy.rego");
         let policy = ContainerPolicy::read(&text).unwrap();
         assert_eq!(
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn other_statements_are_not_known() {
+    fn unrecognised_statements_are_rejected() {
         let text = write(&[], INFRASTRUCTURE_OF_RELEASE);
         assert!(ContainerPolicy::read(&text).is_ok());
         for (old, new, says) in [

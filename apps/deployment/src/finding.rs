@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn findings_are_sorted_by_urgency_without_repetitions() {
+    fn findings_are_sorted_by_urgency_and_deduplicated() {
         let mut findings = Findings::default();
         for (level, text) in [
             (Level::Fits, "a"),
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn foreign_texts_are_quoted_on_one_line() {
+    fn untrusted_text_is_escaped_and_truncated() {
         assert_eq!(quote("a\n\u{202e}b"), r#""a\n\u{202e}b""#);
         assert!(quote(&"ä".repeat(200)).chars().count() < 90);
         assert_eq!(quote_all(["a"; 10]).matches("\"a\"").count(), 8);

@@ -128,7 +128,7 @@ mod tests {
 
     #[test]
     #[ignore = "needs ../shared/testdata/deployment/generated"]
-    fn generated_files_have_the_bytes_of_the_azure_tools() {
+    fn generated_files_match_azure_tools_byte_for_byte() {
         let release = Release::read(&samples::read_release(), None).unwrap();
         for (sample, host_data) in [
             (
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn contracts_without_a_specification_are_refused() {
+    fn contract_without_specification_is_rejected() {
         let release = Release::read(&synthetic::generate_release(), None).unwrap();
         let of = |data: Value| {
             let order = Order {

@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn templates_beyond_the_limits_of_azure_are_refused_with_the_limit() {
+    fn template_over_azure_limit_is_rejected_with_that_limit() {
         assert_eq!(check(&template(60, 5, json!(0.5))), Ok(()));
         assert_eq!(check(&template(1, 0, json!("[parameters('cpu')]"))), Ok(()));
         for (template, says) in [

@@ -41,7 +41,7 @@ mod tests {
     use crate::synthetic::SMALL_CONTRACT;
 
     #[test]
-    fn a_mistake_is_named_before_the_vote() {
+    fn undeployable_contracts_are_detected() {
         let text = SMALL_CONTRACT.to_owned();
         assert_eq!(mistake(&text.clone().into()), None);
         let text = text + "\nnetwork: { http: { outbound: { enabled: true } } }\n";

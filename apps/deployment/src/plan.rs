@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn each_proposed_template_is_judged_with_the_proposed_policies() {
+    fn each_proposed_template_is_combined_with_proposed_policies() {
         let new = || accepted(json!({}), json!({}));
         assert_eq!(shown(&new().alternatives(&[])), [" {} null"]);
         let open = [template("a", 1), policy("b", "add", "ab"), template("c", 2)];
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proposed_policy_is_judged_alone_with_each_template() {
+    fn proposed_policy_is_combined_alone_with_each_template() {
         let old = accepted(json!({"x": 0}), json!({"hostdata": ["cd"]}));
         let (id, actions) = policy("b", "replace", "ab");
         assert_eq!(
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn only_actions_about_deployments_are_of_interest() {
+    fn unrelated_actions_and_contracts_are_ignored() {
         let other = Action::new("set_member_data", json!({"contractId": "trial"}));
         assert!(contracts(&[other]).is_empty());
         assert_eq!(contracts(&template("a", 1).1), BTreeSet::from(["trial"]));
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn claims_change_as_in_the_constitution() {
+    fn change_policy_matches_constitution() {
         let mut policy = json!({"debug": [true], "a": ["x", "y"]}).as_object().unwrap().clone();
         let mut change = |change: &str, claims: Value| {
             change_policy(&mut policy, change, claims.as_object().unwrap());

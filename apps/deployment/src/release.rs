@@ -333,7 +333,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_release_is_read_from_files_and_from_an_image_layout() {
+    fn release_is_read_from_files_and_oci_layout() {
         let files = synthetic::generate_release();
         let flat = Release::read(&files, None).unwrap();
         assert_eq!((flat.version.as_str(), flat.sidecars.len()), ("8.0.0", 10));
@@ -357,7 +357,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn changed_files_are_refused() {
+    fn modified_release_files_are_rejected() {
         let files = synthetic::generate_release();
         let changed = |name: &str, change: fn(&mut Vec<u8>)| {
             let mut files = files.clone();

@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_release_has_ten_containers() {
+    fn embedded_release_has_ten_sidecars() {
         assert_eq!(SIDECARS.len(), 10);
     }
 }

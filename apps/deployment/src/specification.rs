@@ -130,7 +130,7 @@ mod tests {
     use crate::synthetic::{FULL_CONTRACT, SMALL_CONTRACT};
 
     #[test]
-    fn a_specification_is_the_same_as_yaml_and_as_json() {
+    fn specification_parses_identically_from_yaml_and_json() {
         let text = FULL_CONTRACT.to_owned();
         let as_text = Specification::read(&text.clone().into()).unwrap();
         let as_json = Specification::read(&yaml::read(&text).unwrap()).unwrap();
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn other_contracts_are_no_specifications() {
+    fn other_contract_data_is_not_treated_as_specification() {
         for data in [
             json!("The parties agree."),
             json!({"purpose": "x"}),
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_name_the_field() {
+    fn specification_errors_identify_field() {
         let text = SMALL_CONTRACT.to_owned();
         for (old, new, says) in [
             (

@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn images_are_named_by_digest() {
+    fn image_references_and_expressions_are_parsed() {
         let digits = "ab".repeat(32);
         let image = format!("localhost:5000/team/skr:8.0@sha256:{digits}");
         assert_eq!((image_name(&image), digest(&image)), ("skr", Some(digits.as_str())));

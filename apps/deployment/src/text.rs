@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn base64_can_have_line_breaks() {
+    fn base64_decoding_ignores_line_breaks() {
         for digits in ["cG9saWN5IDE=", "cG9s\naWN5\r\nIDE=\n", "  cG9saWN5IDE"] {
             assert_eq!(from_base64(digits).as_deref(), Some("policy 1"), "{digits:?}");
         }
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn json_has_the_bytes_of_the_azure_tools() {
+    fn json_formatting_matches_azure_tools() {
         let value = json!({"b": [1, 4.0, "Größe 😀\u{7f}\n"], "a": {}});
         assert_eq!(
             spaced(&value),

@@ -428,7 +428,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn documents_are_read_as_by_the_azure_tools() {
+    fn read_matches_azure_tools() {
         let text = "# terms\na: &x {b: 1, c: 0.5}\nd:\n  <<: *x\n  b: two\ne: [NO, on, ~, '017', 1.2.3, a:b, -4, 4.50]\nf: *x\n";
         let expected = json!({
             "a": {"b": 1, "c": 0.5},
@@ -447,7 +447,7 @@ mod tests {
     }
 
     #[test]
-    fn scalars_can_stay_texts() {
+    fn string_mode_preserves_scalars_as_written() {
         let text = "NO: [no, 1.20, 2027-06-30, ~, 'a']\nb: {c: 017, d: }\n";
         let expected = json!({"NO": ["no", "1.20", "2027-06-30", "~", "a"], "b": {"c": "017", "d": ""}});
         assert_eq!(texts(text), Ok(expected));
@@ -460,7 +460,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_that_versions_of_yaml_read_differently_are_errors() {
+    fn ambiguous_scalars_are_rejected() {
         for text in [
             "017",
             "22:30",
@@ -482,7 +482,7 @@ mod tests {
     }
 
     #[test]
-    fn documents_that_would_mislead_are_errors() {
+    fn misleading_documents_are_rejected() {
         let nested = "[".repeat(200);
         for (text, says) in [
             ("a: 1\na: 2", "duplicate key"),
@@ -500,7 +500,7 @@ mod tests {
     }
 
     #[test]
-    fn aliases_cannot_multiply_the_size() {
+    fn alias_expansion_is_limited_by_size() {
         let mut text = format!("a0: &a0 \"{}\"\n", "x".repeat(50));
         for level in 1..9 {
             let aliases = vec![format!("*a{}", level - 1); 9].join(", ");
@@ -512,7 +512,7 @@ mod tests {
     }
 
     #[test]
-    fn nested_anchors_cannot_multiply_the_memory() {
+    fn nested_anchor_copies_are_limited() {
         let nested = |levels: usize| {
             let anchors: String = (0..levels).map(|level| format!("&n{level} [")).collect();
             format!("x: {anchors}{}{}\n", "x,".repeat(10_000), "]".repeat(levels))
@@ -524,7 +524,7 @@ mod tests {
     }
 
     #[test]
-    fn aliases_cannot_multiply_small_values() {
+    fn alias_expansion_is_limited_by_value_count() {
         let text = format!("a: &a [{}]\nb: [{}]\n", "{k: },".repeat(500), "*a,".repeat(500));
         let why = read(&text).unwrap_err();
         assert!(why.contains("the document has more than 250000 values"), "{why}");
@@ -549,7 +549,7 @@ mod tests {
     }
 
     #[test]
-    fn documents_are_kept_as_text() {
+    fn check_accepts_structured_documents() {
         for text in [
             "# price list\nitems:\n  - name: a   # first\n    price: 1.50\n  - {name: b, price: 2}\n",
             "--- # contract\na: &x {b: 1}\nc:\n  <<: *x\n  d: 2\n...\n",
@@ -563,7 +563,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_name_line_and_column() {
+    fn errors_include_line_and_column() {
         let nested = "[".repeat(200);
         for (text, says) in [
             ("a: 1\nb:\n  c: 1\n  c: 2\n", "line 4, column 3: duplicate key \"c\""),
@@ -594,7 +594,7 @@ mod tests {
     }
 
     #[test]
-    fn prose_is_not_structured() {
+    fn check_does_not_report_prose_as_structured() {
         assert_eq!(check("a: 1 # comment\n"), Ok(true));
         for text in [
             "The parties agree.\n",

@@ -243,7 +243,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_have_the_form_of_their_level() {
+    fn numbers_are_written_in_each_format() {
         for (number, form, expected) in [
             (4, "lowerRoman", "iv"),
             (27, "upperLetter", "AA"),

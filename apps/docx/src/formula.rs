@@ -82,7 +82,7 @@ mod tests {
     use crate::parse;
 
     #[test]
-    fn a_formula_stands_on_one_line() {
+    fn formulas_are_converted_to_single_line() {
         let run = |text: &str| format!("<r><t>{text}</t></r>");
         let power = |base: &str, power: &str| format!("<sSup><e>{}</e><sup>{}</sup></sSup>", run(base), run(power));
         for (formula, expected) in [

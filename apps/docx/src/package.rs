@@ -227,7 +227,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_target_is_seen_from_the_folder_of_its_part() {
+    fn target_resolves_relative_to_part_folder() {
         for (folder, target, expected) in [
             ("word", "styles.xml", "word/styles.xml"),
             ("word", "/word/Document2.xml", "word/document2.xml"),

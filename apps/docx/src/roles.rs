@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_number_of_a_line_tells_its_place() {
+    fn line_marker_determines_paragraph_kind() {
         for (line, expected) in [
             ("1. Purpose", Some((Kind::Clause, 2))),
             ("12.3 Data", Some((Kind::Clause, 4))),

@@ -225,7 +225,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_struck_out_by_their_styles_too() {
+    fn styles_apply_strikethrough() {
         let style = |id: &str, base: &str, property: &str| {
             format!(r#"<style styleId="{id}"><name val="{id}"/><basedOn val="{base}"/><rPr>{property}</rPr></style>"#)
         };

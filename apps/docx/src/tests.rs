@@ -9,7 +9,7 @@ use zip::{ZipWriter, write::SimpleFileOptions};
 use super::*;
 
 #[test]
-fn a_text_comes_back_word_for_word() {
+fn export_and_import_round_trip_exactly() {
     for text in [
         "1. Purpose <b>&\"\n2. Data\n\n§ 3\tEnds",
         "Loan of data\n\n1. Purpose\n\n1.1 Ada lends.\nIt is free.\n\n(a) rows\n(b) columns\n(ii) cells\n\n\n\n\nEnds",
@@ -53,7 +53,7 @@ fn package(files: &[(&str, &str)]) -> Vec<u8> {
 }
 
 #[test]
-fn removed_words_are_left_out_and_lists_have_their_numbers() {
+fn deleted_text_is_omitted_and_lists_are_numbered() {
     let item = |level: u8, text: &str| {
         format!(
             r#"<w:p><w:pPr><w:numPr><w:ilvl w:val="{level}"/><w:numId w:val="7"/></w:numPr></w:pPr><w:r><w:t>{text}</w:t></w:r></w:p>"#
@@ -106,7 +106,7 @@ fn list(id: u8, definition: u8, change: &str) -> String {
 }
 
 #[test]
-fn a_removed_paragraph_leaves_its_neighbours_as_they_are() {
+fn deleted_paragraph_does_not_affect_neighbours() {
     let lists = definition(1, 1, "decimal", "%1.") + &list(1, 1, "");
     let body = [
         item(1, "", &run("Purpose")),
@@ -132,7 +132,7 @@ fn a_removed_paragraph_leaves_its_neighbours_as_they_are() {
 }
 
 #[test]
-fn a_list_begins_anew_where_its_author_wants_it() {
+fn start_override_restarts_list_numbering() {
     let restart = r#"<w:lvlOverride w:ilvl="0"><w:startOverride w:val="1"/></w:lvlOverride>"#;
     let lists = [
         definition(1, 0, "decimal", "%1."),
@@ -161,7 +161,7 @@ fn a_list_begins_anew_where_its_author_wants_it() {
 }
 
 #[test]
-fn a_note_with_several_marks_stands_once() {
+fn note_with_several_references_appears_once() {
     let mark = |id: u8| format!(r#"<w:r><w:footnoteReference w:id="{id}"/></w:r>"#);
     let body = [
         "<w:p>",
@@ -181,7 +181,7 @@ fn a_note_with_several_marks_stands_once() {
 }
 
 #[test]
-fn nothing_of_a_document_is_left_out_without_a_word() {
+fn every_omission_is_reported() {
     let note = r#"<w:r><w:footnoteReference w:id="2"/></w:r>"#;
     let boxed = format!(
         "<w:r><w:pict><w:txbxContent><w:p>{}</w:p></w:txbxContent></w:pict></w:r>",
@@ -232,7 +232,7 @@ fn nothing_of_a_document_is_left_out_without_a_word() {
 }
 
 #[test]
-fn documents_that_are_made_to_take_long_or_much_memory_are_refused() {
+fn documents_exceeding_resource_limits_are_rejected() {
     let deep = "<w:p>".repeat(100_000) + &"</w:p>".repeat(100_000);
     let attributes: String = (0..100_000).map(|at| format!(" a{at}=''")).collect();
     for body in [deep, format!("<w:p{attributes}/>")] {
@@ -244,7 +244,7 @@ fn documents_that_are_made_to_take_long_or_much_memory_are_refused() {
 }
 
 #[test]
-fn other_files_are_named() {
+fn unsupported_file_types_are_identified() {
     for (content, says) in [
         (b"%PDF-1.7".as_slice(), "PDF"),
         (b"<!DOCTYPE html><html>", "Save the document as .docx"),
@@ -274,7 +274,7 @@ fn other_files_are_named() {
 }
 
 #[test]
-fn struck_out_words_are_left_out_and_named() {
+fn struck_through_text_is_omitted_and_reported() {
     let looks = |property: &str, text: &str| {
         format!(r#"<w:r><w:rPr>{property}</w:rPr><w:t xml:space="preserve">{text}</w:t></w:r>"#)
     };
@@ -326,7 +326,7 @@ fn instruction(text: &str) -> String {
 }
 
 #[test]
-fn fields_show_their_result_and_contents_are_left_out() {
+fn fields_show_results_and_table_of_contents_is_omitted() {
     let within = |parts: &[String]| format!("<w:p>{}</w:p>", parts.concat());
     let [begin, separate, end] = ["begin", "separate", "end"].map(field);
     let page = [
@@ -371,7 +371,7 @@ fn fields_show_their_result_and_contents_are_left_out() {
 }
 
 #[test]
-fn cells_stay_below_their_heading() {
+fn merged_cells_keep_columns_aligned() {
     let cell = |columns: u8, text: &str| {
         format!(
             r#"<w:tc><w:tcPr><w:gridSpan w:val="{columns}"/></w:tcPr><w:p>{}</w:p></w:tc>"#,
@@ -401,7 +401,7 @@ fn cells_stay_below_their_heading() {
 }
 
 #[test]
-fn parts_are_found_by_their_relationships() {
+fn parts_are_located_by_relationships() {
     let relationships = |all: &[(&str, &str)]| {
         let one = |(kind, target): &(&str, &str)| format!(r#"<Relationship Type="{kind}" Target="{target}"/>"#);
         format!(

@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn exponents_and_indices_stay_what_they_are() {
+    fn superscripts_and_subscripts_keep_their_meaning() {
         for (before, small, position, expected) in [
             ("10", "6", Raised, "10⁶"),
             ("10", "-12", Raised, "10⁻¹²"),
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn struck_out_words_leave_one_gap() {
+    fn struck_through_text_leaves_single_space() {
         let mut words = Words::default();
         words.push("EUR ", Line);
         words.strike("5,");

@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn repeated_values_are_noticed_wherever_they_are() {
+    fn repeats_are_detected_throughout_input() {
         let mut repeats = Repeats::new(1000);
         let first: Vec<String> = (0..20_000).map(|number| format!("p{number}")).collect();
         assert!(first.iter().all(|value| !repeats.add(value)));

@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn person_with_many_rows_is_found_among_more_people_than_fit() {
+    fn person_with_many_rows_is_found_beyond_capacity() {
         let mut counts = RowCounts::new(100);
         for row in 0..5000 {
             counts.add(PersonHash(row + 1));

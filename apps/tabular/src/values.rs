@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn people_are_known_by_values_that_nobody_has_changed() {
+    fn malformed_person_identifiers_are_rejected() {
         assert_eq!(check_person("ann@ada.example", PersonKind::Email), Ok(()));
         for text in [
             "ann",

@@ -56,7 +56,7 @@ fn misfits(table: &Table, file: &str) -> Misfits {
 }
 
 #[test]
-fn a_table_is_the_same_in_all_files_that_spreadsheets_save() {
+fn spreadsheet_export_variants_convert_identically() {
     let utf16 = |text: &str, to_bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(to_bytes).collect::<Vec<u8>>();
     let windows = FILE.replace('\n', "\r\n");
     let tabs = FILE.replace("Ann; the", "Ann, the").replace(';', "\t");
@@ -92,7 +92,7 @@ fn a_table_is_the_same_in_all_files_that_spreadsheets_save() {
 }
 
 #[test]
-fn values_that_do_not_fit_are_named_by_their_place() {
+fn invalid_values_are_reported_by_line_and_column() {
     let table = payments();
     let first = "email,day,Ort,Betrag (EUR)\n\"ann@ada.example\",2025-01-31,\"Köln\",1\n";
     let file = format!(
@@ -126,7 +126,7 @@ fn values_that_do_not_fit_are_named_by_their_place() {
 }
 
 #[test]
-fn a_file_that_is_another_one_is_refused() {
+fn unrelated_file_is_rejected() {
     let table = payments();
     for (file, says) in [
         (&b"PK\x03\x04 and more"[..], "Excel"),
@@ -160,7 +160,7 @@ fn a_file_that_is_another_one_is_refused() {
 }
 
 #[test]
-fn a_description_is_guessed_and_fits_its_file() {
+fn guessed_description_fits_its_file() {
     let mut file = "Kundennr;E-Mail;Geburtstag;Station;Betrag (EUR);Betrag (EUR);Notiz;;PLZ\n".to_owned();
     for row in 0..120 {
         let (station, day, year) = (["Herz", "Lunge"][row % 2], row % 28 + 1, 1950 + row / 3);
@@ -203,7 +203,7 @@ fn a_description_is_guessed_and_fits_its_file() {
 }
 
 #[test]
-fn ranges_show_nobodys_value_and_forms_are_found() {
+fn guess_hides_individual_values_and_detects_formats() {
     let mut file = "patient,day,age,cost,grade\n".to_owned();
     for row in 0..90 {
         file += &format!(
@@ -241,7 +241,7 @@ fn ranges_show_nobodys_value_and_forms_are_found() {
 }
 
 #[test]
-fn descriptions_are_strict() {
+fn invalid_descriptions_are_rejected() {
     let table = |change: fn(&mut Value)| {
         let mut document = payments().to_document();
         change(&mut document["table"]);
@@ -315,7 +315,7 @@ fn file_schema_is_stable_and_ignores_owner_budget_and_row_limit() {
 }
 
 #[test]
-fn odd_values_can_be_left_out() {
+fn invalid_values_can_be_omitted() {
     let rows = "email;day;Ort;Betrag (EUR)\n\
                 ann@ada.example;31.01.2025;Köln;1.234,50\n\
                 no address;31.01.2025;Köln;1\n\
@@ -336,7 +336,7 @@ fn odd_values_can_be_left_out() {
 }
 
 #[test]
-fn rows_after_an_open_quotation_mark_are_not_lost() {
+fn unclosed_quote_fails_instead_of_dropping_rows() {
     let row = |note: &str| format!("ann@ada.example;31.01.2025;Köln;1;{note}\n");
     let file = |notes: [&str; 3]| format!("email;day;Ort;Betrag (EUR);Notiz\n{}", notes.map(row).concat());
     for notes in [
@@ -364,7 +364,7 @@ fn rows_after_an_open_quotation_mark_are_not_lost() {
 }
 
 #[test]
-fn a_few_odd_values_do_not_change_what_a_column_is() {
+fn few_invalid_values_do_not_change_column_type() {
     let mut file = "email,day,amount,region,card\n".to_owned();
     for row in 0..200 {
         let day = if row == 190 {
@@ -409,7 +409,7 @@ fn a_few_odd_values_do_not_change_what_a_column_is() {
 }
 
 #[test]
-fn values_that_can_be_read_in_two_ways_are_doubted() {
+fn ambiguous_values_produce_warnings() {
     let file = "id;day;weight\n1001;03/04/2025;1.250\n1002;05/06/2025;2.500\n1001;07/08/2025;3.750\n";
     let found = guess(file.as_bytes(), u64::MAX, None).unwrap();
     let doubts: Vec<Warning> = found.columns.into_iter().flat_map(|column| column.doubts).collect();
@@ -427,7 +427,7 @@ fn values_that_can_be_read_in_two_ways_are_doubted() {
 }
 
 #[test]
-fn a_promise_of_one_row_a_person_is_checked() {
+fn one_row_per_person_is_enforced() {
     let table = described(json!({
         "data": "ada/patients", "budget": "privacy", "person": { "column": "id", "kind": "id" }, "rows": "one",
         "columns": { "ward": { "type": "text", "choices": ["heart", "lungs"] } },

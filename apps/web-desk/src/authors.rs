@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn authors_follow_the_record() {
+    fn author_cache_tails_audit_log() {
         let mut file = tempfile::NamedTempFile::new().unwrap();
         let mut known = KnownAuthors::default();
         let later = line(2, "Lou", "2.8");

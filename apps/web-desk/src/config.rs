@@ -534,7 +534,7 @@ mod tests {
     }
 
     #[test]
-    fn the_example_is_valid_and_its_paths_start_at_the_file() {
+    fn example_is_valid_and_paths_resolve_against_config_dir() {
         let config = with(|_| {}).unwrap();
         assert_eq!(config.origin(), "https://desk.ada.example");
         assert_eq!(config.directory, Path::new("/etc/cgs/desk"));
@@ -546,7 +546,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proposal_needs_two_people_where_votes_do() {
+    fn dual_approval_for_votes_also_applies_to_proposals() {
         let needing = |acts: &[&str]| {
             let config = with(|it| it["two_people"] = json!(acts)).unwrap();
             [Act::Votes, Act::Proposals, Act::Consent].map(|act| config.needs_two_people(act))
@@ -557,12 +557,12 @@ mod tests {
     }
 
     #[test]
-    fn the_manual_shows_the_example() {
+    fn manual_contains_example_config() {
         assert!(include_str!("../../../docs/reference/configuration.md").contains(EXAMPLE));
     }
 
     #[test]
-    fn a_mistake_is_named_by_its_setting() {
+    fn errors_identify_invalid_setting() {
         let wrong = |change: fn(&mut Value), expected: &str| {
             let why = with(change).unwrap_err();
             assert!(why.contains(expected), "{why}");

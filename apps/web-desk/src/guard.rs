@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn forms_come_from_pages_of_the_desk_only() {
+    fn form_posts_require_same_origin() {
         assert!(check_with(Method::POST, &[("origin", ORIGIN)]));
         assert!(check_with(
             Method::POST,

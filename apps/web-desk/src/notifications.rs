@@ -62,7 +62,7 @@ mod tests {
     };
 
     #[test]
-    fn people_are_told_what_waits_and_where() {
+    fn feed_lists_pending_approvals_with_links() {
         let folder = tempfile::tempdir().unwrap();
         let requests = Arc::new(Requests::open(folder.path().join("requests.json"), String::new()).unwrap());
         let fields = vec![("vote".to_owned(), "yes".to_owned())];

@@ -425,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_survives_a_restart_and_is_answered_once() {
+    fn pending_approval_survives_restart_and_is_claimed_once() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("requests.json");
         let requests = Requests::open(file.clone(), "issuer client".into()).unwrap();
@@ -493,7 +493,7 @@ mod tests {
     }
 
     #[test]
-    fn a_choice_is_what_the_form_signs() {
+    fn choice_matches_what_form_signs() {
         let chosen = |act, form: &str, fields: &[(&str, &str)]| {
             let fields: Fields = fields
                 .iter()
@@ -514,7 +514,7 @@ mod tests {
     }
 
     #[test]
-    fn waiting_requests_are_bounded() {
+    fn pending_approvals_are_bounded() {
         let folder = tempfile::tempdir().unwrap();
         let requests = Requests::open(folder.path().join("requests.json"), String::new()).unwrap();
         let add = |text: String| {

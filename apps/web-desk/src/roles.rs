@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_give_roles_and_each_role_reads() {
+    fn groups_grant_roles_and_every_role_can_read() {
         assert_eq!(roles(json!({"groups": ["legal", "x"]}), "groups"), [true, false, true]);
         assert_eq!(roles(json!({"groups": "engineering"}), "groups"), [true, true, false]);
         assert_eq!(roles(json!({"groups": ["Legal", 7]}), "groups"), [false; 3]);
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_data_have_a_role_of_their_own() {
+    fn data_keys_have_separate_role() {
         let claims = json!({"groups": ["data"]});
         let roles = Roles::of(claims.as_object().unwrap(), &settings("groups"));
         assert!(roles.read && !roles.signatory);
@@ -212,14 +212,14 @@ mod tests {
     }
 
     #[test]
-    fn analysts_ask_without_a_signature_for_anything_else() {
+    fn ask_role_grants_no_other_signing_permission() {
         let claims = json!({"groups": ["analysts"]});
         let roles = Roles::of(claims.as_object().unwrap(), &settings("groups"));
         assert_eq!(roles.acts(), [Act::Look, Act::Prepare, Act::Ask]);
     }
 
     #[test]
-    fn doubtful_groups_are_named() {
+    fn warns_about_case_mismatch_and_truncated_groups() {
         let doubts = |groups: Value| {
             let claims = json!({ "groups": groups });
             super::doubts(claims.as_object().unwrap(), &settings("groups"))
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_uses_the_machine_of_the_key() {
+    fn no_role_permits_member_key_actions() {
         assert!(!Roles::all().acts().contains(&Act::MemberKey));
         assert_eq!(Roles::default().acts(), []);
     }

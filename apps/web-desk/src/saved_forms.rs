@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kept_forms_are_bounded() {
+    fn saved_forms_are_bounded() {
         let forms = WrittenForms::default();
         let keep = |bytes: usize| {
             forms.keep(Written {

@@ -472,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_of_sign_ins_keeps_nobody_out() {
+    fn sign_in_flood_does_not_lock_out_users() {
         let sessions = Sessions::new(SessionSettings::default()).unwrap();
         let begin = |to: &str| sessions.begin(to.into(), &HeaderMap::new()).unwrap();
         let (early, early_cookie) = begin("/ui/contracts");

@@ -222,7 +222,7 @@ impl Browser {
 }
 
 #[tokio::test]
-async fn groups_decide_what_a_person_may_send() {
+async fn groups_determine_permitted_forms() {
     let stage = Stage::set().await;
     let mut without = Browser::sign_in(&stage, "tom").await;
     let page = without.get(&stage, "/ui").await;
@@ -260,7 +260,7 @@ async fn groups_decide_what_a_person_may_send() {
 }
 
 #[tokio::test]
-async fn an_error_gives_back_what_was_written() {
+async fn error_page_preserves_form_input() {
     let stage = Stage::set().await;
     let field =
         |name: &str, value: &str| format!("--b\r\ncontent-disposition: form-data; name=\"{name}\r\n\r\n{value}\r\n");
@@ -292,7 +292,7 @@ async fn an_error_gives_back_what_was_written() {
 }
 
 #[tokio::test]
-async fn what_came_after_the_end_of_a_session_is_there_after_the_sign_in() {
+async fn form_sent_after_session_expiry_is_restored_after_sign_in() {
     let stage = Stage::set().await;
     let mut browser = Browser::default();
     let draft = "form_token=old&version=2.7&text=Three+%3Cdays%3E%0D%0AFour";
@@ -328,7 +328,7 @@ async fn what_came_after_the_end_of_a_session_is_there_after_the_sign_in() {
 }
 
 #[tokio::test]
-async fn who_writes_stays_signed_in() {
+async fn keepalive_extends_idle_session() {
     let stage = Stage::set().await;
     let mut eve = Browser::sign_in(&stage, "eve").await;
     for _ in 0..2 {
@@ -342,7 +342,7 @@ async fn who_writes_stays_signed_in() {
 }
 
 #[tokio::test]
-async fn a_start_that_fails_signs_nothing() {
+async fn failed_startup_signs_nothing() {
     let (config, agent, _company, folder) = Stage::prepare().await;
     let directory = folder.path().join("desk");
     fs::create_dir(&directory).unwrap();
@@ -353,7 +353,7 @@ async fn a_start_that_fails_signs_nothing() {
 }
 
 #[tokio::test]
-async fn who_has_asked_reads_what_became_of_it() {
+async fn requester_sees_approval_outcome() {
     let stage = Stage::set().await;
     let mut lea = Browser::sign_in(&stage, "lea").await;
     let mut lou = Browser::sign_in(&stage, "lou").await;
@@ -410,7 +410,7 @@ async fn who_has_asked_reads_what_became_of_it() {
 }
 
 #[tokio::test]
-async fn the_record_has_what_was_saved_and_opened() {
+async fn audit_log_records_saved_drafts_and_opened_results() {
     let stage = Stage::set().await;
     Browser::sign_in(&stage, "eve").await;
     let eve = stage.session("eve");
@@ -435,7 +435,7 @@ async fn the_record_has_what_was_saved_and_opened() {
 }
 
 #[tokio::test]
-async fn a_signature_for_two_waits_for_a_second_person() {
+async fn dual_approval_waits_for_second_user() {
     let stage = Stage::set().await;
     Browser::sign_in(&stage, "lea").await;
     let lea = stage.session("lea");
@@ -484,7 +484,7 @@ async fn a_signature_for_two_waits_for_a_second_person() {
 }
 
 #[tokio::test]
-async fn one_person_with_two_accounts_is_one_person() {
+async fn user_cannot_self_approve_with_second_account() {
     let stage = Stage::set().await;
     let called = |name: &str| stage.company.behaviour().lies = json!({ "email": name });
     called("lea@ada.example");
@@ -511,7 +511,7 @@ async fn one_person_with_two_accounts_is_one_person() {
 }
 
 #[tokio::test]
-async fn requests_end_when_the_desk_is_registered_anew() {
+async fn pending_approvals_close_when_client_registration_changes() {
     let (config, agent, _company, folder) = Stage::prepare().await;
     let open = |config: &Config| Desk::open(config.clone(), agent.clone(), web_ui::Tools::default());
     let who = Who {
@@ -557,7 +557,7 @@ async fn requests_end_when_the_desk_is_registered_anew() {
 }
 
 #[tokio::test]
-async fn a_stop_never_waits_for_a_second_person() {
+async fn stopping_actions_skip_dual_approval() {
     let stage = Stage::set_with(|config| config.two_people = vec![Act::Votes, Act::Proposals, Act::Consent]).await;
     Browser::sign_in(&stage, "lea").await;
     let lea = stage.session("lea");

@@ -198,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn renewed_files_are_taken_once_they_fit_each_other() {
+    fn renewed_certificate_loads_once_key_matches() {
         let folder = tempfile::tempdir().unwrap();
         let [certificate_file, key_file] = ["cert.pem", "key.pem"].map(|name| folder.path().join(name));
         let write = |from: i64, parts: [bool; 2]| {

@@ -385,7 +385,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_warning_is_a_sentence_unless_it_begins_with_a_claim() {
+    fn warning_is_capitalised_unless_it_starts_with_claim() {
         assert_eq!(warning("everybody gets it"), "Everybody gets it.");
         assert_eq!(warning("x-ms-a \"b\" is open"), "x-ms-a \"b\" is open.");
     }
@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unproven_program_is_never_called_good() {
+    fn unattested_software_is_never_shown_as_good() {
         let plain = assessment(
             VIRTUAL,
             &[
@@ -437,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bare_launch_measurement_is_not_called_a_proof_of_the_program() {
+    fn bare_launch_measurement_is_not_shown_as_proof() {
         let findings = [
             ("evidence", Level::Good, "x"),
             (LAUNCH_MEASUREMENT, Level::Warning, "y"),
@@ -452,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_is_shown_with_its_values() {
+    fn failed_check_shows_its_values() {
         let other = assessment(
             VIRTUAL,
             &[
@@ -476,7 +476,7 @@ mod tests {
     }
 
     #[test]
-    fn promised_properties_name_the_invitation() {
+    fn checks_against_invitation_mention_invitation() {
         let promised = assessment(
             VIRTUAL,
             &[
@@ -496,7 +496,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_are_left_out_of_the_words() {
+    fn check_text_omits_cli_commands() {
         let text = "tokens of https://a, https://b are accepted for any audience, so … cgs jwt-issuer set-audiences";
         let shown = checks(&assessment(VIRTUAL, &[("token audience", Level::Warning, text)]));
         assert_eq!(
@@ -507,7 +507,7 @@ mod tests {
     }
 
     #[test]
-    fn parties_with_the_same_abilities_are_listed_once() {
+    fn parties_with_same_powers_are_grouped() {
         let power = |what: &str| Power {
             who: "ada, birch".into(),
             what: what.into(),

@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_comparisons_of_a_page_share_one_time_limit() {
+    fn diffs_on_one_page_share_time_limit() {
         let text = |step: usize| {
             let clause = |number: usize| {
                 let words = (0..4000).map(|at| format!("w{} ", (at + number * 4000) * step % 5003));
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn signatures_stand_on_the_sheet() {
+    fn signatures_are_rendered_inside_sheet() {
         let ada = [Signature {
             name: "ada".into(),
             vote: Some(true),
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_have_their_changes_marked() {
+    fn list_diff_marks_added_and_removed_items() {
         let list = |items: &[&str]| items.iter().map(|&item| item.to_owned()).collect::<Vec<_>>();
         assert_eq!(
             changed_list(&list(&["a", "<b>"]), &list(&["a", "c"])).0,

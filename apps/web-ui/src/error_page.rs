@@ -295,7 +295,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_of_the_rules_has_no_stack() {
+    fn constitution_error_omits_stack_trace() {
         let long = "Error: contract 'a' is in use at check (public:ccf.gov.constitution[0]:101:21) at checkEnd \
                     (public:ccf.gov.constitution[0]:7:1)";
         let in_words = |text: &str| in_words("ProposalFailedToValidate", text);
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_say_what_to_do() {
+    fn error_messages_are_actionable() {
         let ballot = "Different ballot already submitted by m[ab] for cd.";
         assert!(in_words("VoteAlreadyExists", ballot).starts_with("You have already voted"));
         let stranger =
@@ -327,7 +327,7 @@ mod tests {
     /// Fails if the constitution rewords an error about terms, because the web UI matches on the start of those
     /// messages.
     #[test]
-    fn mistakes_in_terms_are_worded_as_the_page_expects() {
+    fn terms_error_prefixes_match_constitution() {
         for (beginning, _) in TERMS {
             // The constitution builds some messages by prefixing the field name, and only the service reports missing
             // parties.
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_page_about_an_error_repeats_what_was_written() {
+    async fn error_page_preserves_form_input() {
         let refused = async { Refusal::changed("The draft changed.").into_response() };
         let response = saved_input::noted(vec!["</textarea> Three days".into()], refused).await;
         let page = axum::body::to_bytes(response.into_body(), 100_000).await.unwrap();

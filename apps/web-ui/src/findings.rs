@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leading_field_path_keeps_its_case() {
+    fn leading_field_path_is_not_capitalised() {
         assert_eq!(sentence("network.dns has no rules"), "network.dns has no rules.");
         assert_eq!(sentence("the policy is open"), "The policy is open.");
     }

@@ -205,7 +205,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_signed_that_was_not_shown() {
+    fn check_seen_rejects_changed_content() {
         let shown = seen(&["remove", "birch"]);
         assert!(check_seen("The proposal", &shown, &["remove", "birch"]).is_ok());
         for given in [shown.as_str(), ""] {

@@ -505,7 +505,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_removal_names_its_day_and_whom_it_concerns() {
+    fn removal_item_shows_date_and_affected_member() {
         let said = |kind: &str, summary: &str| {
             let item = json!({"kind": kind, "id": "a", "summary": summary});
             waiting_row(&serde_json::from_value(item).unwrap(), None, &Names::default()).text
@@ -521,7 +521,7 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_of_item_leads_to_its_page_and_stays_text() {
+    fn items_link_to_their_pages_and_escape_html() {
         let item = |kind: &str| {
             let item = json!({"kind": kind, "id": "a/b", "contract": "<i>", "summary": "result <b>", "by": "<u>"});
             waiting_row(&serde_json::from_value(item).unwrap(), None, &Names::default())

@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn duties_and_shares_are_named() {
+    fn member_roles_and_recovery_shares_are_described() {
         let plain = member("Active", "Participant", json!({}));
         assert_eq!((duties(&plain).as_str(), share(&plain)), ("Voting member", "One share"));
         let both = json!({"isOperator": true, "cgsRoles": {"contractOperator": "true"}});

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn names_stay_as_they_are_written() {
+    fn unambiguous_names_are_unchanged() {
         let names = [
             "Helio Insights, Inc.",
             "Universität Zürich (EBPI)",
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_look_like_others_have_their_id() {
+    fn confusable_names_get_id_suffix() {
         for names in [
             ["ada", "аda"],
             ["Ada", "Ada"],

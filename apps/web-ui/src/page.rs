@@ -184,7 +184,7 @@ pub(crate) mod tests {
     /// Screen readers start with the title, and some do not announce an alert that is already present when the page
     /// loads.
     #[test]
-    fn pages_of_a_refusal_say_so_in_their_title() {
+    fn error_pages_signal_error_in_title() {
         let mut pages = 0;
         for (path, text) in templates() {
             let title = text

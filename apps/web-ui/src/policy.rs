@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_is_a_few_sentences() {
+    fn policy_is_summarised_in_sentences() {
         let policy = json!({
             "uvm_endorsements-did": [AZURE_ISSUER],
             "uvm_endorsements-svn": ["101"],
@@ -318,13 +318,13 @@ mod tests {
     }
 
     #[test]
-    fn another_issuer_than_the_maker_is_named() {
+    fn non_microsoft_uvm_issuer_is_flagged() {
         let claims = of(&json!({"uvm_endorsements-did": [AZURE_ISSUER, "did:x509:0"]}));
         assert!(claims[0].is_bad && claims[0].sentence.contains("an issuer other than Microsoft"));
     }
 
     #[test]
-    fn a_policy_that_allows_debugging_says_so() {
+    fn policy_allowing_debugging_is_flagged() {
         for values in [json!([true]), json!([false, true]), json!(true)] {
             let claims = of(&json!({ "x-ms-sevsnpvm-is-debuggable": values.clone() }));
             assert!(
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn every_claim_of_a_policy_is_shown() {
+    fn every_policy_claim_is_shown() {
         let policy = json!({"container-software-feed": ["trainer"], "uvm_endorsements-svn": [], "no-such-claim": [1]});
         let html = html(policy.as_object().unwrap()).unwrap().0;
         for name in policy.as_object().unwrap().keys() {
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds_of_evidence_are_alternatives() {
+    fn evidence_kinds_are_shown_as_alternatives() {
         let one = html(json!({"x-ms-sevsnpvm-hostdata": ["ab"]}).as_object().unwrap())
             .unwrap()
             .0;

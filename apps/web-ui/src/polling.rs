@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn the_element_for_news_is_beside_the_part_and_empty_at_first() {
+    fn live_region_is_outside_fragment_and_initially_empty() {
         let html = part("a", &["a"]).html().0;
         assert!(
             html.starts_with(r#"<p class="unseen" role="status" id="news"></p><div class="live" "#),
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_what_is_new_is_announced() {
+    async fn only_new_messages_are_announced() {
         let first = part("a", &["a"]);
         let next = part("ab", &["a", "b", "c"]);
         assert_eq!(

@@ -277,7 +277,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_reader_is_named_last() {
+    fn viewer_is_listed_last() {
         let ids = ["c", "a", "b"].map(str::to_owned);
         assert_eq!(
             people(&ids, &Names::default(), Some("a")),

@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_has_read_what_it_wrote_or_answered() {
+    fn writing_or_voting_counts_as_reading() {
         let past = after_a_veto();
         let last = |me: &str, now: &str| past.last(me, version(now), None);
         assert_eq!(last("ada", "2.7"), Some((version("2.2"), How::Answered)));
@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rejection_is_found_with_its_reason() {
+    fn rejection_is_found_with_reason() {
         let found = after_a_veto().ended().unwrap();
         assert_eq!(
             (found.state.as_str(), found.version),

@@ -349,7 +349,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_are_short() {
+    fn sizes_are_formatted_compactly() {
         let sizes = [
             (0_u64, "0 bytes"),
             (1, "1 byte"),

@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn long_texts_are_found_in_forms_with_and_without_files() {
+    async fn long_fields_are_found_in_urlencoded_and_multipart_forms() {
         let field = |name: &str, more: &str, value: &str| {
             format!("--b\r\ncontent-disposition: form-data; name=\"{name}\"{more}\r\n\r\n{value}\r\n")
         };

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_found_by_their_words_page_by_page() {
+    fn search_filters_by_words_and_paginates() {
         let names: Vec<String> = (0..60).map(|n| format!("Falls-in-{n:02}")).collect();
         let select = |find: &str, page| {
             let mut search = Search {

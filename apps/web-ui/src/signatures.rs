@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_and_reasons_are_text() {
+    fn names_and_reasons_are_escaped() {
         let html = html(&[
             Signature {
                 name: "<b>".into(),

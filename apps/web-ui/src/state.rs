@@ -303,7 +303,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_actions_of_colleagues_do_not_push_each_other_out() {
+    fn action_cache_evicts_per_user() {
         let mut kept = KeptActions::default();
         let lea = kept.keep("lea".into(), "remove birch".into());
         for number in 0..=MAX_ACTIONS {

@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn terms_are_sentences() {
+    fn terms_are_rendered_as_sentences() {
         let id = "ab".repeat(32);
         let terms = json!({
             "parties": ["ada", "birch", "cedar"],
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn tomorrow_is_the_next_day_by_utc() {
+    fn relative_days_use_utc_dates() {
         let now = crate::text::parse("2027-06-28T10:00:00Z").unwrap();
         for (time, expected) in [
             ("2027-06-28T23:59:59Z", "today"),
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn the_terms_in_force_count_with_their_use() {
+    fn terms_in_force_are_shown_with_remaining_usage() {
         let status = json!({
             "time": "2026-01-01T00:00:00Z", "live": true, "left": [13],
             "terms": {"limits": [{"kind": "secret", "most": 20}], "budgets": [{"name": "privacy", "most": 8000, "warnAt": 80}]},
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_budget_that_protects_a_table_is_called_a_privacy_budget() {
+    fn only_table_budgets_are_labelled_privacy_budgets() {
         let terms = json!({"budgets": [{"name": "people", "most": 8000}, {"name": "hours", "most": 2000}]});
         let budgets = |privacy_budgets: &[&str]| {
             let facts = facts(Some(&terms), None, privacy_budgets, &Names::default());

@@ -181,18 +181,18 @@ mod tests {
     }
 
     #[test]
-    fn markup_and_hidden_characters_are_text() {
+    fn escape_neutralises_markup_and_hidden_characters() {
         assert_eq!(escape("<b>\u{202e}a&\""), "&#60;b&#62;\\u{202e}a&#38;&#34;");
         assert_eq!(escape("größe مستشفى"), "größe مستشفى");
     }
 
     #[test]
-    fn a_field_has_the_exact_text() {
+    fn textarea_value_preserves_exact_text() {
         assert_eq!(exact("\n</textarea>\u{202e}a").0, "\n\n&#60;/textarea&#62;\u{202e}a");
     }
 
     #[test]
-    fn lists_read_as_sentences() {
+    fn lists_are_joined_with_commas_and_and() {
         let of = |parts: &[&str]| list(&parts.iter().map(|&part| part.to_owned()).collect::<Vec<_>>());
         assert_eq!(
             [of(&[]), of(&["a"]), of(&["a", "b"]), of(&["a", "b", "c"])],
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn long_lists_of_names_are_cut() {
+    fn long_name_lists_are_truncated() {
         let names: Vec<String> = (1..=3000).map(|number| format!("<{number}>")).collect();
         let all = first_names(&names[..2], "/all").0;
         assert_eq!(all, "<bdi>&#60;1&#62;</bdi> and <bdi>&#60;2&#62;</bdi>");
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn large_numbers_have_commas() {
+    fn large_numbers_have_thousands_separators() {
         assert_eq!(
             [0, 999, 10_412, 1_000_007].map(count),
             ["0", "999", "10,412", "1,000,007"]
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_digest_has_groups() {
+    fn digest_is_split_into_groups() {
         assert_eq!(
             hash("0123456789<").0,
             r#"<code class="hash"><span>01234567</span><span>89&#60;</span></code>"#
@@ -230,12 +230,12 @@ mod tests {
     }
 
     #[test]
-    fn a_segment_of_a_path_has_no_other_meaning() {
+    fn path_segment_encodes_special_characters() {
         assert_eq!(segment("a/../b?c#d"), "a%2F%2E%2E%2Fb%3Fc%23d");
     }
 
     #[test]
-    fn the_name_of_a_member_cannot_change_the_header() {
+    fn file_name_strips_header_injection() {
         assert_eq!(file_name("Ada Hospital"), "ada-hospital");
         assert_eq!(file_name("a\"; x=\r\n../b"), "a-x-b");
         assert_eq!(file_name("Universität Zürich, EBPI"), "universitat-zurich-ebpi");

@@ -212,7 +212,7 @@ mod tests {
     /// Checks that templates hide forms that the viewer cannot submit, and that they test the same permission as the
     /// form's route.
     #[test]
-    fn each_form_asks_whether_the_reader_may_send_it() {
+    fn every_form_checks_viewer_permission() {
         let (_, forms) = crate::routes().into_parts();
         let mut checked = 0;
         for (name, text) in whole_templates() {
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_says_once_who_can_send_what_it_leaves_out() {
+    fn permission_note_appears_once_per_page() {
         let left_out = who_may(Act::Votes).0;
         let who = "You need signing permission to do this.";
         let page = format!("<h1>a</h1>{left_out}<p>b</p>{left_out}{}", who_may(Act::MemberKey).0);
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn a_form_is_found_by_the_path_to_which_it_is_sent() {
+    fn form_permission_is_looked_up_by_path() {
         let forms = Forms(Arc::new([
             ("/ui/propose".into(), Act::Proposals),
             ("/ui/propose/{what}".into(), Act::Prepare),

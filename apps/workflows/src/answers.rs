@@ -269,7 +269,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_has_numbers_or_a_reason() {
+    fn answer_parses_as_counts_or_failure() {
         let content = br#"{"by": ["patients.ward"], "groups": [{"group": ["heart"], "people": 390, "sum": 120345},
             {"group": ["lungs"]}], "peopleWithin": 6, "sumWithin": 160000, "smallestShown": 13}    "#;
         let Some(Answer::Counts(counts)) = Answer::parse(content) else {
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn notes_of_a_sum_say_that_values_are_cut() {
+    fn sum_notes_warn_about_clamping() {
         let notes = |more: &str| {
             let content = format!(r#"{{"groups": [], "peopleWithin": 24{more}}}"#);
             serde_json::from_str::<Counts>(&content).unwrap().notes().join(" ")
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn notes_state_the_limits_on_rows() {
+    fn notes_list_row_limits() {
         let content =
             br#"{"groups": [], "peopleWithin": 3, "sumWithin": 610000, "sumBounds": {"least": 0, "most": 300000},
             "rowBounds": {"claims.amount": {"least": 0, "most": 1000}}, "rowLimits": {"claims": 30}}"#;
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn approvers_are_warned_about_sums_only() {
+    fn approvers_are_warned_only_about_sums() {
         let warnings = |text: &str| {
             let data = serde_json::json!({"analysis": {"language": "people_1", "text": text}});
             warnings_for_approvers(&data, &BTreeMap::new())

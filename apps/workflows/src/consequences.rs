@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_about_actions_of_the_shipped_constitution() {
+    fn consequences_refer_only_to_default_constitution_actions() {
         assert!(ALL.len() > 30, "{}", ALL.len());
         for name in ALL.keys() {
             assert!(protocol::shipped_action(name).is_some(), "{name}");

@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_says_what_happened() {
+    fn log_line_describes_each_entry_kind() {
         let of_proposal = |text: &str| json!({"proposal": "4f2a91c07d5501", "contract": "trial", "subject": "set_contract", "text": text});
         let mut ballot = of_proposal("reject");
         ballot["reason"] = "two\nlines".into();
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_of_others_stay_on_their_line() {
+    fn supplied_text_cannot_add_lines_or_placeholders() {
         let event = json!({"contract": "trial", "subject": "run\n7", "text": "a\nb"});
         assert_eq!(line(&entry("event", event)), "event run\\n7 of trial: \"a\\nb\"");
         let braces = json!({"contract": "trial", "subject": "{text}", "text": "b"});
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deed_has_no_more_than_a_page_needs() {
+    fn activity_summary_is_brief_and_skips_unknown_kinds() {
         let said = |kind: &str, members: Value| deed(&entry(kind, members));
         let by_vote = said("ballot", json!({"by": "4f2a", "text": "accept"}));
         assert_eq!(by_vote.as_deref(), Some("voted yes on a proposal"));

@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn claims_are_divided_by_kinds() {
+    fn claims_are_split_by_evidence_kind() {
         let whole = read(json!({"pcr4": ["x"], HOST_DATA: ["y"], "pcr7": ["z"]})).unwrap();
         let parts: Vec<(String, usize)> = whole
             .by_kind()
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn policies_of_azure_tools_are_accepted() {
+    fn azure_tool_policy_files_are_accepted() {
         let bare = json!({"pcr4": ["x"]});
         let expected = |operation: Operation, kind: &str| PolicyChange {
             operation,
@@ -310,7 +310,7 @@ mod tests {
 
     /// Whatever the order in which proposals are accepted, the policy must never end up admitting every container.
     #[test]
-    fn a_policy_keeps_host_data_and_endorsements() {
+    fn policy_always_keeps_host_data_and_endorsements() {
         let only = |digest: &str| claims(json!({HOST_DATA: [digest]}));
         let addition_of = |digest: &str, present: &Map<String, Value>| {
             let changes = PolicyChange::of_host_data(digest).adapted(present);
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn further_claims_of_a_file_are_kept() {
+    fn extra_claims_from_file_are_kept() {
         let file = json!({HOST_DATA: ["bb"], LAUNCH_MEASUREMENT: ["m"], IS_DEBUGGABLE: false});
         let change = PolicyChange::read(claims(file.clone()), "snp-caci").unwrap();
         assert_eq!(change.clone().adapted(&Map::new()), std::slice::from_ref(&change));

@@ -388,7 +388,7 @@ mod tests {
 
     /// Validates the expected claim formats against genuine evidence.
     #[test]
-    fn values_of_genuine_evidence_have_no_mistakes() {
+    fn genuine_evidence_values_have_no_mistakes() {
         let has_form = |claim: &str| ClaimForm::of(claim).is_some_and(|form| form != ClaimForm::Text);
         for file in ["caci/encryption/attestation.json", "cvm/encryption/attestation.json"] {
             let evidence = std::fs::read(format!("../../tests/data/attestation/{file}")).unwrap();
@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn the_correct_form_of_a_digest_is_suggested() {
+    fn correct_digest_encoding_is_suggested() {
         let digest = crypto::sha256(b"policy");
         let right = hex::encode(digest);
         let base64 = BASE64_STANDARD.encode(digest);
@@ -440,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn policies_that_nothing_or_everything_meets_are_found() {
+    fn unsatisfiable_and_allow_all_policies_are_detected() {
         for (policy, says) in [
             (json!({HOST_DATA: []}), "has no values"),
             (json!({HOST_DATA: 5}), "never match"),
@@ -468,7 +468,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_for_tdx_says_which_states_it_accepts() {
+    fn tdx_policy_must_list_accepted_tcb_statuses() {
         let mrtd = "ab".repeat(48);
         let text = mistakes(json!({"tdx-mrtd": [mrtd]}));
         assert!(text.contains("accepted values for tdx-tcb-status"), "{text}");
@@ -479,7 +479,7 @@ mod tests {
     }
 
     #[test]
-    fn policies_for_gpus_exclude_their_developer_mode() {
+    fn gpu_policy_must_exclude_developer_mode() {
         let with = |claim: &str, value: Value| {
             let mut policy =
                 json!({"tdx-mrtd": ["ab".repeat(48)], "tdx-tcb-status": ["UpToDate"], "tdx-gpu-model": ["GH100"]});
@@ -493,7 +493,7 @@ mod tests {
     }
 
     #[test]
-    fn registers_without_their_paravisor_are_a_mistake() {
+    fn registers_without_paravisor_are_reported() {
         let register = BASE64_STANDARD.encode([1; 32]);
         assert!(mistakes(json!({"pcr4": [register]})).contains("paravisor-idkeydigest"));
         let digest = "ab".repeat(48);
@@ -505,7 +505,7 @@ mod tests {
     }
 
     #[test]
-    fn d54_workload_claims_without_the_firmware_that_reports_them_are_a_mistake() {
+    fn d54_workload_claims_without_firmware_claim_are_reported() {
         let digest = "ab".repeat(48);
         let token = json!({"verifier": ["v"], "dbgstat": ["disabled"]});
         let release = json!({
@@ -525,7 +525,7 @@ mod tests {
     }
 
     #[test]
-    fn host_data_need_the_machine_below_them() {
+    fn host_data_without_uvm_endorser_is_reported() {
         let of = |policy: Value| unendorsed_machine(policy.as_object().unwrap()).is_some();
         assert!(of(json!({HOST_DATA: ["ab"], "uvm_endorsements-feed": ["f"]})));
         assert!(!of(json!({HOST_DATA: ["ab"], "uvm_endorsements-did": ["did:x509:0"]})));
@@ -533,7 +533,7 @@ mod tests {
     }
 
     #[test]
-    fn votes_say_which_verifier_is_trusted() {
+    fn trust_summary_lists_trusted_verifiers() {
         let of = |verifier: &str| {
             let claims = json!({"verifier": [verifier, "key:ab"], "dbgstat": ["disabled"]});
             trust(claims.as_object().unwrap()).unwrap()
@@ -547,7 +547,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_policy_in_base64_is_a_mistake() {
+    fn node_policy_in_wrong_form_is_reported() {
         let policy = "package policy\n";
         let of = |text: &str| {
             let host_data = hex::encode(crypto::sha256(text.as_bytes()));
@@ -590,7 +590,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_that_opens_the_contract_says_so() {
+    fn permissive_policy_gets_warning() {
         let of = |policy: Value| openness(policy.as_object().unwrap()).join("\n");
         assert!(of(json!({"sample-svn": ["1"]})).contains("anyone who can reach the service"));
         for (policy, holders) in [

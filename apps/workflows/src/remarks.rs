@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_that_comes_later_says_how_to_stop_it() {
+    fn scheduled_policy_remark_explains_cancellation() {
         let next = json!({"from": "2027-06-30T00:00:00Z", "claims": {"x-ms-sevsnpvm-hostdata": ["AB".repeat(32)]}});
         let text =
             remarks(json!({"table": "public:ccf.gov.next_policies", "key": "trial", "format": "json", "after": next}));
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn the_contracts_that_stop_come_first() {
+    fn departure_lists_stopping_contracts_first() {
         let contracts = contracts(json!({"named": ["readmissions"], "ofAll": ["trial", "x\ny"]}));
         let lines = Departure {
             name: "cedar",
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_leaves_with_its_vote() {
+    fn removal_or_loss_of_vote_counts_as_departure() {
         let member = |id: &str| -> Member {
             serde_json::from_value(json!({
             "memberId": id, "certificate": "", "memberData": {}, "recoveryRole": "NonParticipant", "status": "Active",

@@ -387,7 +387,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_charge_names_what_it_was_for_and_an_earlier_contract() {
+    fn charge_description_includes_purpose_and_previous_contract() {
         let said = |more: Value| {
             let mut record = json!({
                 "transactionId": "2.9", "time": "2027-06-30T00:00:00Z", "amounts": { "privacy": 500 }, "left": { "privacy": 1500 },
@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn d44_somebody_must_be_able_to_look_first() {
+    fn d44_results_need_reviewer_who_can_see_them_first() {
         let is_reviewable = |term: &Value| read_results(term).is_none_or(|term| term.is_reviewable());
         let both = ["ada", "birch"];
         for (terms, expected) in [
@@ -452,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn the_one_who_looks_first_is_named() {
+    fn result_terms_identify_first_reviewer() {
         let both = ["birch", "ada"];
         let said = |terms: &Value| results(&read_results(terms).unwrap(), &Names::default()).to_string();
         assert_eq!(
@@ -469,7 +469,7 @@ mod tests {
     }
 
     #[test]
-    fn a_budget_whose_name_only_looks_the_same_begins_anew() {
+    fn budget_with_lookalike_name_starts_from_zero() {
         // The second budget's name contains a Cyrillic "а".
         let terms = json!({"replaces": "old", "budgets": [{"name": "data", "most": 8000}, {"name": "d\u{430}ta", "most": 8000}]});
         let spent = BTreeMap::from([("data".to_owned(), "6.000".to_owned())]);
@@ -514,7 +514,7 @@ mod tests {
     }
 
     #[test]
-    fn budgets_tell_what_is_left_and_whom_they_protect() {
+    fn budget_description_shows_remainder_and_owners() {
         let mut one = Budget::new("privacy of vitals-2025", Amount::of_thousandths(8000));
         assert_eq!(
             budget(&one, None, &Names::default()).to_string(),
@@ -536,7 +536,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_tell_what_is_left() {
+    fn limit_description_shows_remainder() {
         let said = |kind: &str, item: Option<&str>, most, per_seconds, left| {
             let one = Limit {
                 kind: LimitedKind::from_name(kind).unwrap(),

@@ -351,7 +351,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_has_the_fields_of_its_kind() {
+    fn parsed_text_has_fields_for_its_kind() {
         let whole = json!({
             "id": "trial", "state": "Accepted", "version": "2.31", "data": {"sealed": "x"}, "terms": {}, "proposalId": "4f2a",
             "finalVotes": [{"memberId": "ada", "vote": true}],

@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn url_parts() {
+    fn url_is_split_into_host_port_and_path() {
         let t = parse_url("https://127.0.0.1:8080/app/x?y=1").unwrap();
         assert!(t.tls);
         assert_eq!((t.host.as_str(), t.port), ("127.0.0.1", 8080));
@@ -213,13 +213,13 @@ mod tests {
     }
 
     #[test]
-    fn templates() {
+    fn placeholders_are_substituted() {
         let a = parse(&["--url", "https://h/c-{r}-{n}", "--run-id", "q"]).unwrap();
         assert_eq!(a.fill(&a.target.path, 7), "/c-q-7");
     }
 
     #[test]
-    fn bad_words() {
+    fn invalid_arguments_are_rejected() {
         assert!(parse(&[]).is_err());
         assert!(parse(&["--url", "https://h", "--cert", "x"]).is_err());
         assert!(parse(&["--url", "https://h", "--connections", "0"]).is_err());

@@ -186,7 +186,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nearest_rank() {
+    fn percentile_uses_nearest_rank() {
         let ms: Vec<Duration> = (1..=100).map(Duration::from_millis).collect();
         assert_eq!(percentile(&ms, 50.0), Duration::from_millis(50));
         assert_eq!(percentile(&ms, 99.0), Duration::from_millis(99));
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn json_strings() {
+    fn quote_escapes_json_special_characters() {
         assert_eq!(quote("a\"b\\c\n"), "\"a\\\"b\\\\c\\u000a\"");
     }
 }

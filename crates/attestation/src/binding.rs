@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_bound_by_its_digest_and_zeros() {
+    fn key_is_bound_by_digest_followed_by_zeros() {
         let digits = hex::encode(report_data_of(b"abc", None));
         assert_eq!(digits, format!("{}{}", hex::encode(sha256(b"abc")), "0".repeat(64)));
         let report = |text: &str| Bound::ReportData(text.into());
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn d28_a_nonce_requires_a_quote_of_the_same_boot() {
+    fn d28_nonce_requires_quote_from_same_boot() {
         let pem = b"abc";
         let nonce = &[7; 32];
         let user_data = report_data_of(pem, Some(nonce));
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn error_texts_match_the_reference() {
+    fn error_messages_match_azure_cgs() {
         let digits = hex::encode(report_data_of(b"abc", None));
         let other = format!("{}1", &digits[..127]);
         for (bound, expected) in [

@@ -48,12 +48,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dates_are_numbers() {
+    fn timestamps_convert_to_yyyymmdd_numbers() {
         assert_eq!([0, 1_769_558_400, i64::MAX].map(day), [19_700_101, 20_260_128, 0]);
     }
 
     #[test]
-    fn ages_are_whole_days_between_dates() {
+    fn days_since_counts_whole_days() {
         let midnight = 1_769_558_400;
         let of = |date| days_since(date, midnight);
         assert_eq!(
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_and_zeros() {
+    fn integer_reads_and_zero_checks_respect_bounds() {
         let bytes = [1, 0, 0, 0, 2, 0, 0, 0, 0];
         assert_eq!(
             (u32_at(&bytes, 4), u64_at(&bytes, 0), u32_at(&bytes, 8)),

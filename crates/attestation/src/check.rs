@@ -313,7 +313,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn error_texts_match_ccf() {
+    fn error_messages_match_ccf() {
         let text = |check, expected: &str, found: &str| Rejection::new(check, expected, found).to_string();
         assert_eq!(
             text(Check::ReportSize, "1184", "3"),

@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_encoding_of_der_is_read() {
+    fn der_is_extracted_from_every_supported_encoding() {
         let bytes = [&[0x30_u8, 0x82, 0xff][..], &[0xfe; 60]].concat();
         let base64 = STANDARD.encode(&bytes);
         let (first, rest) = base64.split_at(64);

@@ -371,7 +371,7 @@ mod tests {
 
     #[test]
     #[ignore = "needs ../shared/testdata/attestation, ../shared/testdata/key-broker"]
-    fn recorded_evidence_verifies_with_the_certificate_of_the_processor_alone() {
+    fn recorded_evidence_verifies_with_only_vcek() {
         let proven = verify(recorded()).unwrap();
         assert!(matches!(proven.bound, Bound::ReportData(data) if data.starts_with("7e7320889600c7ac")));
     }

@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn the_released_kinds_are_rows_of_the_table() {
+    fn each_kind_maps_to_one_evidence_kind() {
         for kind in Kind::ALL {
             let row: &EvidenceKind = kind.into();
             assert_eq!(
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn every_claim_must_have_one_of_its_values() {
+    fn every_claim_must_match_accepted_value() {
         let claims = claims(json!({"host": "ab", "vmpl": 0, "debug": false, "list": [1], "svn": "2"}));
         for (wanted, met) in [
             (json!({"host": ["cd", "ab"]}), true),
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn d27_a_policy_demands_a_minimum_version_of_the_utility_vm() {
+    fn d27_policy_enforces_minimum_uvm_version() {
         let found = claims(json!({"uvm_endorsements-svn": "103"}));
         for (wanted, met) in [
             (json!(["103"]), true),
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn d54_containers_need_a_trusted_endorser_or_a_pinned_launch_measurement() {
+    fn d54_containers_require_trusted_endorser_or_pinned_measurement() {
         use crate::uvm::{AZURE_FEED, AZURE_ISSUER};
         let [did, feed, svn] = ["uvm_endorsements-did", "uvm_endorsements-feed", "uvm_endorsements-svn"];
         let [host, measurement] = ["x-ms-sevsnpvm-hostdata", "x-ms-sevsnpvm-launchmeasurement"];
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_limits_the_age_of_collateral() {
+    fn policy_limits_collateral_age() {
         let kind = EvidenceKind::named("nitro").unwrap();
         let proven = claims(json!({"nitro-pcr0": "ab", "nitro-date": 20_270_101}));
         let january = |day: i64| 1_798_761_600 + (day - 1) * 86_400;
@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn the_closest_alternative_is_named() {
+    fn explanation_reports_closest_alternative() {
         let claims = claims(json!({"a": 1, "b": 2, "c": 3}));
         let main = policy(json!({"a": [1], "b": [9], "c": [9]}));
         let delegate = policy(json!({"a": [1], "b": [9]}));
@@ -423,14 +423,14 @@ mod tests {
     }
 
     #[test]
-    fn other_json_is_no_policy() {
+    fn policy_rejects_non_array_values() {
         let error = Policy::from_json(json!({"a": [1], "b": "x"}).as_object().unwrap()).unwrap_err();
         assert!(error.to_string().contains("\"b\""), "{error}");
     }
 
     proptest! {
         #[test]
-        fn an_explanation_agrees_with_the_match(
+        fn explanation_agrees_with_is_met(
             wanted in prop::collection::btree_map("[a-c]", prop::collection::vec(0..3_u8, 0..3), 0..3),
             found in prop::collection::btree_map("[a-c]", 0..3_u8, 0..3),
         ) {

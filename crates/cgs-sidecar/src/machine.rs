@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn pods_of_virtual_nodes_ask_thim_where_azure_says_that_it_is() {
+    fn thim_endpoint_is_used_as_certificate_server() {
         let [azure, amd] = ["Azure", "AMD"].map(|name| Online::of_type(name, None).unwrap());
         let thim = Online::Thim("http://127.0.0.1:2377".into());
         for told in [

@@ -320,7 +320,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_certificate_is_accepted_in_usual_encodings() {
+    fn certificate_is_accepted_in_common_encodings() {
         let key = SigningKey::generate(Curve::P384).unwrap();
         let service = self_signed(&key, "service", &[], Validity { from: 0, days: 1 }).unwrap();
         let line = STANDARD.encode(service.to_pem());

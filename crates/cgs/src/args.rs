@@ -157,7 +157,7 @@ mod tests {
     use crate::output::Format;
 
     #[test]
-    fn the_definition_is_consistent() {
+    fn cli_definition_is_consistent() {
         Cli::command().debug_assert();
     }
 
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn every_command_has_an_example_that_parses() {
+    fn every_command_has_example_that_parses() {
         let mut found = Vec::new();
         let mut root = Cli::command();
         root.build();
@@ -229,14 +229,14 @@ mod tests {
     }
 
     #[test]
-    fn running_a_node_requires_a_configuration() {
+    fn running_node_requires_config() {
         assert!(Cli::try_parse_from(["cgs", "node"]).is_err());
         assert!(Cli::try_parse_from(["cgs", "node", "--config", "x"]).is_ok());
         assert!(Cli::try_parse_from(["cgs", "node", "init"]).is_ok());
     }
 
     #[test]
-    fn a_vote_is_either_yes_or_no() {
+    fn vote_requires_exactly_one_of_accept_and_reject() {
         let vote = |rest: &[&str]| Cli::try_parse_from([&["cgs", "contract", "vote", "c"], rest].concat()).is_ok();
         assert!(vote(&["--accept"]) && vote(&["--reject"]));
         assert!(!vote(&[]) && !vote(&["--accept", "--reject"]));

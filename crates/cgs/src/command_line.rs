@@ -259,12 +259,12 @@ mod tests {
     }
 
     #[test]
-    fn the_refined_definition_is_consistent() {
+    fn refined_definition_is_consistent() {
         command().debug_assert();
     }
 
     #[test]
-    fn the_subcommands_of_a_noun_are_defined_once_it_is_typed() {
+    fn noun_subcommands_are_defined_lazily() {
         assert!(!command().find_subcommand("member").unwrap().has_subcommands());
         let help = parsed("member --help").unwrap_err();
         assert!(help.starts_with("Manage members") && help.contains("keygen"), "{help}");
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn words_of_other_programs_are_understood() {
+    fn synonyms_from_other_tools_are_accepted() {
         for (typed, meant) in [
             ("contract ls", "contract list"),
             ("contracts ls", "contract list"),
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn every_tip_replaces_a_missing_command_by_existing_ones() {
+    fn tips_map_missing_commands_to_existing_commands() {
         for (noun, expected, tip) in TIPS {
             for word in expected {
                 let error = parsed(&format!("{noun} {word}")).unwrap_err();

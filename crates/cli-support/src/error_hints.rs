@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_ends_with_the_command_that_helps() {
+    fn refusal_message_ends_with_suggested_command() {
         client::advise_with(after);
         let refused = |code: &str, message: &str| {
             let code = code.to_owned();

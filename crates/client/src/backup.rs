@@ -424,7 +424,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_continue_the_copy() {
+    fn next_chunk_must_start_where_backup_ends() {
         assert!(matches!(next_file("ledger_5-9.committed", 5), Ok(Next::Complete(name)) if name.end == Some(9)));
         assert!(matches!(
             next_file("ledger_5-9.committed_prefix", 5),

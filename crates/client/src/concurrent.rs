@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn futures_run_together_up_to_the_limit() {
+    async fn join_all_runs_futures_concurrently_up_to_limit() {
         let running = Cell::new(0);
         let most = Cell::new(0);
         let work = |number: u64| {
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_first_success_ends_the_wait_for_others() {
+    async fn first_success_does_not_wait_for_other_futures() {
         let after = |milliseconds, outcome: Result<u8, u8>| async move {
             tokio::time::sleep(Duration::from_millis(milliseconds)).await;
             outcome

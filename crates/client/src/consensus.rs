@@ -281,7 +281,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn roles_follow_from_the_answer_of_the_primary() {
+    fn node_roles_are_derived_from_primary_response() {
         let consensus: Consensus = serde_json::from_value(json!({
             "primary_id": "a", "leadership_state": "Leader", "current_view": 2, "has_quorum": true,
             "acks": { "b": { "lag": 3, "last_received_ms": 12 }, "c": { "lag": null, "last_received_ms": null } },

@@ -560,7 +560,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_normalized() {
+    fn urls_are_normalised() {
         for text in ["127.0.0.1:8080", "https://127.0.0.1:8080", "https://127.0.0.1:8080/"] {
             assert_eq!(base_url(text).unwrap(), "https://127.0.0.1:8080");
         }

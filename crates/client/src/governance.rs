@@ -375,7 +375,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ballots_are_recognized_by_their_script() {
+    fn ballots_round_trip_through_their_script() {
         for ballot in [
             Ballot::Accept,
             Ballot::Reject,
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn null_differs_from_a_missing_member() {
+    fn write_distinguishes_null_from_missing_field() {
         let read = |value: Value| serde_json::from_value::<Write>(value).unwrap();
         let both = read(json!({"table": "t", "before": null, "format": "json"}));
         assert_eq!(

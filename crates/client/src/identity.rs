@@ -363,7 +363,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_must_be_that_of_its_certificate() {
+    fn identity_key_must_match_certificate() {
         let validity = Validity {
             from: 1_700_000_000,
             days: 1,
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn certificate_and_key_may_be_in_one_file() {
+    fn certificate_and_key_can_share_one_file() {
         let directory = tempfile::tempdir().unwrap();
         let validity = Validity {
             from: 1_700_000_000,

@@ -291,7 +291,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_item_names_the_command_that_shows_it() {
+    fn inbox_items_map_to_cli_commands() {
         let item = |kind, id: &str| InboxItem {
             contract: Some("a b".into()),
             ..InboxItem::new(kind, id.into(), String::new())

@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn invitations_round_trip_and_malformed_ones_are_rejected() {
+    fn invitation_round_trips_and_malformed_file_is_rejected() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("invitation.json");
         let invitation = Invitation {

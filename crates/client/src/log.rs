@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn filters_become_a_query() {
+    fn log_filter_builds_query_string() {
         let path = |filter: LogFilter| filter.path(None).unwrap();
         assert_eq!(path(LogFilter::default()), "/app/log");
         assert_eq!(

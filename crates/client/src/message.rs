@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_is_the_member_value_of_an_answer() {
+    fn list_is_parsed_from_value_field() {
         let answer = |body: &'static str| Answer {
             status: 200,
             tx_id: None,
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_response_keeps_code_and_message() {
+    fn error_response_preserves_code_and_message() {
         let answer = |body: &'static str| Answer {
             status: 404,
             tx_id: None,

@@ -517,7 +517,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_parties_of_a_contract_hear_of_its_end_three_times() {
+    fn parties_are_notified_three_times_before_contract_expires() {
         let contracts = |concerns_me| {
             let contract = InForce {
                 concerns_me,
@@ -536,7 +536,7 @@ mod tests {
     }
 
     #[test]
-    fn comments_have_ids_of_their_own() {
+    fn comment_ids_are_distinguished_from_other_document_ids() {
         assert!(is_comment("comment-0123456789ab-0123456789ab"));
         assert!(!is_comment("comment-on-the-trial") && !is_comment("annex"));
     }

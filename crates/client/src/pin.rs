@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn d31_the_pinned_receipt_matches_after_a_certificate_renewal() {
+    fn d31_pinned_receipt_matches_after_certificate_renewal() {
         let mut again = receipt("ce:3.41:aa");
         assert_eq!(pin().compare(&again), Ok(()));
         again.cert = "renewed".into();
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn d31_a_different_receipt_is_reported_with_transaction_and_field() {
+    fn d31_receipt_mismatch_reports_transaction_and_field() {
         let fork = pin().compare(&receipt("ce:3.41:bb")).unwrap_err();
         let text = fork.to_string();
         assert!(
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stored_pin_is_only_replaced_by_a_higher_one() {
+    fn stored_pin_is_replaced_only_by_higher_pin() {
         let directory = tempfile::tempdir().unwrap();
         let file = PinFile::new(directory.path().join("pin.json"));
         assert_eq!(file.read().unwrap(), None);
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_pin_of_each_view_is_kept_until_a_restart_is_confirmed() {
+    fn last_pin_per_view_is_kept_until_restart_is_confirmed() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("pin.json");
         let file = PinFile::new(path.clone());
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_pin_is_an_error_that_names_the_file() {
+    fn corrupt_pin_file_error_includes_path() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("pin.json");
         for text in [
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn d31_transactions_of_earlier_views_are_kept_until_confirmed() {
+    fn d31_previous_views_are_tracked_until_confirmed() {
         let seen = seen(&[(2, 150), (2, 149)]);
         assert_eq!((seen.highest(), seen.is_doubtful()), (Some(TxId::new(2, 150)), false));
         seen.note(TxId::new(3, 121), seen.highest());
@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn d31_a_response_older_than_its_request_is_doubtful() {
+    fn d31_response_older_than_known_transaction_is_doubtful() {
         let seen = seen(&[(2, 150)]);
         // An older response is fine if its request was sent before the newer response arrived.
         seen.note(TxId::new(2, 120), Some(TxId::new(2, 119)));
@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn remembered_views_are_bounded_and_the_oldest_are_kept() {
+    fn tracked_views_are_bounded_and_oldest_are_kept() {
         let seen = seen(&(2..100).map(|view| (view, 10 * view)).collect::<Vec<_>>());
         let all = seen.all();
         assert_eq!(

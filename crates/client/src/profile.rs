@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn copied_profiles_find_the_keys_that_were_copied_with_them() {
+    fn copied_profiles_find_keys_copied_with_them() {
         let base = tempfile::tempdir().unwrap();
         let [before, after] = ["before/cgs", "after/profiles"].map(|name| base.path().join(name));
         let key = |directory: &Path| Some(directory.join(".keys/m_privk.pem"));
@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn profile_files_are_readable_by_their_owner_only() {
+    fn profile_files_are_readable_only_by_owner() {
         let base = tempfile::tempdir().unwrap();
         let profiles = Profiles::in_directory(base.path().join("deep/cgs"));
         assert_eq!((profiles.names().unwrap(), profiles.current().unwrap()), (vec![], None));
@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn the_pin_is_kept_only_if_the_service_is_the_same() {
+    fn pin_is_kept_only_if_service_is_unchanged() {
         let base = tempfile::tempdir().unwrap();
         let profiles = Profiles::in_directory(base.path().to_path_buf());
         profiles.save("a", &profile("one")).unwrap();
@@ -425,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removed_profile_is_no_longer_the_default() {
+    fn removed_profile_is_no_longer_default() {
         let base = tempfile::tempdir().unwrap();
         let profiles = Profiles::in_directory(base.path().to_path_buf());
         profiles.save("a", &profile("one")).unwrap();
@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn names_cannot_leave_the_directory() {
+    fn profile_names_cannot_escape_directory() {
         let profiles = Profiles::in_directory("nowhere".into());
         for bad in ["", ".", "..", "../a", "a/b", ".hidden", "ü", &"x".repeat(129)] {
             assert!(matches!(profiles.load(bad), Err(ClientError::Name { .. })), "{bad}");

@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_between_the_last_one_and_the_restart_is_lost() {
+    fn transaction_in_gap_before_restart_is_reported_lost() {
         let has = |view, seqno| statement().check_has(TxId::new(view, seqno));
         for (view, seqno) in [(2, 1), (2, 17), (4, 18), (4, 40), (5, 41)] {
             has(view, seqno).unwrap();
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_statement_with_unknown_or_contradictory_facts_is_not_signed() {
+    fn statement_with_unknown_or_inconsistent_fields_is_rejected() {
         let mut other = json!(statement());
         other["alsoAgreed"] = "everything".into();
         assert!(serde_json::from_value::<Statement>(other).is_err());

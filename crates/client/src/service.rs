@@ -445,7 +445,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_addresses_are_those_of_the_interface_in_use() {
+    fn node_urls_come_from_interface_in_use() {
         let node = |status: &str, host: &str| {
             let address = |port: u16| json!({ "published_address": format!("{host}:{port}") });
             json!({ "status": status, "rpc_interfaces": { "inner": address(1), "outer": address(443) } })

@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn owners_differ_by_key_subject_and_names() {
+    fn same_owner_compares_key_subject_and_sans() {
         let [key, other] = [(); 2].map(|()| SigningKey::generate(Curve::P256).unwrap());
         let made = |key: &SigningKey, subject: &str, name: &str, from: i64| {
             issue::self_signed(key, subject, &[name.to_owned()], issue::Validity { from, days: 1 }).unwrap()
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn certificates_and_bundles_have_limits() {
+    fn oversized_certificates_and_bundles_are_rejected() {
         let refused = |text: &str| certificates_from_pem(text).unwrap_err().to_string();
         let key = SigningKey::generate(Curve::P256).unwrap();
         let one = issue::self_signed(&key, "CN=x", &[], issue::Validity { from: 0, days: 1 })
@@ -421,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn certificates_must_have_a_canonical_encoding() {
+    fn non_canonical_certificate_encoding_is_rejected() {
         let key = SigningKey::generate(Curve::P384).unwrap();
         let validity = issue::Validity {
             from: 1_700_000_000,

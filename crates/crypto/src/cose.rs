@@ -431,7 +431,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn governance_requests_match_the_reference_encoding() {
+    fn governance_request_encoding_matches_ccf() {
         let key = SigningKey::generate(Curve::P384).unwrap();
         let kid = "ab".repeat(32);
         let bytes = sign_governance(&key, &kid, "proposal", 0x666d_8240, None, br#"{"actions":[]}"#).unwrap();
@@ -475,7 +475,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ledger_signature_is_detached() {
+    fn ledger_signature_has_detached_payload() {
         let key = SigningKey::generate(Curve::P384).unwrap();
         let root = crate::sha256(b"root");
         let bytes = sign_ledger_root(&key, &root, "2.2", 0x666d_8240, "example.com", "ledger.sig").unwrap();

@@ -260,7 +260,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_grant_names_files_and_keeps_the_key() {
+    fn grant_round_trips_key_and_granted_files() {
         let key = Identity::generate().unwrap();
         let file = key.to_key_file().unwrap();
         let since = |is_asked| GrantedFiles::Since {
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn table_grant_covers_the_granted_file_and_later_files_for_its_contract() {
+    fn table_grant_covers_granted_and_later_files_for_its_contract() {
         use TableMismatch::{Contract, Description, Name, NotGranted, Outdated};
         for (since, name, number, description, contract, expected) in [
             (10, "patients", 10, Some("d1"), None, Ok(())),
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_label_is_of_the_data_whose_file_it_names() {
+    fn label_matches_dataset_by_file_name() {
         let found = DataLabel::from_bytes(&DataLabel::new("patients.tar", 5).to_bytes()).unwrap();
         assert_eq!(found, DataLabel::new("patients.tar", 5));
         assert!(found.is_of("patients") && found.is_of("patients.tar"));

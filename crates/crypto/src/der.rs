@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_taken_in_order() {
+    fn reader_consumes_values_in_order() {
         let mut inside = Der::only_sequence(&[0x30, 0x81, 7, 2, 1, 5, 4, 2, 7, 8]).unwrap();
         assert_eq!((inside.take(OCTET_STRING), inside.number()), (None, Some(5)));
         assert_eq!(
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_lengths_are_refused() {
+    fn invalid_lengths_and_integers_are_rejected() {
         for bytes in [
             &[0x30][..],
             &[0x30, 1],

@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn known_answers() {
+    fn sha256_and_hmac_match_test_vectors() {
         assert_eq!(
             hex::encode(sha256_parts(&[b"a", b"bc"])),
             "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"

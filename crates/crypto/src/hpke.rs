@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_recipient_decrypts_for_the_same_purpose() {
+    fn decryption_requires_recipient_key_and_same_info() {
         for curve in [Curve::P256, Curve::P384, Curve::P521] {
             let [key, other] = [(); 2].map(|()| SigningKey::generate(curve).unwrap());
             let sealed = seal(key.public(), b"share", b"secret").unwrap();
@@ -175,7 +175,7 @@ mod tests {
 
     /// The test vectors were encrypted by pyhpke 0.6, using HKDF-SHA256 and AES-256-GCM.
     #[test]
-    fn messages_of_another_implementation_are_decrypted() {
+    fn decrypts_pyhpke_messages() {
         for (key, sealed) in [P256, P384, P521] {
             let key = SigningKey::from_pem(key).unwrap();
             assert_eq!(

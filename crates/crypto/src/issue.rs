@@ -331,7 +331,7 @@ mod tests {
     };
 
     #[test]
-    fn a_node_is_endorsed_by_its_service_only() {
+    fn node_certificate_verifies_only_against_issuing_service() {
         let service = SigningKey::generate(Curve::P384).unwrap();
         let certificate = service_certificate(&service, "CCF Service", VALIDITY).unwrap();
         assert_eq!(certificate.subject(), "CN=CCF Service");
@@ -484,7 +484,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_every_kind_are_carried_unchanged() {
+    fn carrier_certificate_preserves_rsa_and_ecdsa_keys() {
         let rsa = PeerPublicKey::from_pem(&generate_rsa_pair().unwrap().0).unwrap();
         let ec = SigningKey::generate(Curve::P256).unwrap();
         for key in [rsa.spki_der(), ec.public().spki_der()] {
@@ -494,7 +494,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_is_signed_by_a_key_elsewhere() {
+    fn self_signed_by_uses_external_signer() {
         let validity = Validity {
             from: 1_700_000_000,
             days: 1,
@@ -509,7 +509,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_certificate_names_its_member() {
+    fn renewed_member_certificate_carries_original_member_id() {
         let validity = Validity {
             from: 1_700_000_000,
             days: 1,

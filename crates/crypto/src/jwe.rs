@@ -194,7 +194,7 @@ mod tests {
 
     #[test]
     #[ignore = "needs ../shared/testdata/key-broker"]
-    fn recorded_clients_open_the_answer_like_that_of_the_reference() {
+    fn jwe_matches_recorded_key_broker_responses() {
         for (name, header) in [
             (
                 "resource-pod",
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn all_curves_agree_and_another_key_opens_nothing() {
+    fn jwe_round_trips_on_all_curves_and_rejects_other_keys() {
         for curve in [Curve::P256, Curve::P384, Curve::P521] {
             let key = SigningKey::generate(curve).unwrap();
             let jwe = JweRecipient::from_jwk(&jwk_of(&key)).unwrap().encrypt(b"").unwrap();
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn unusable_keys_are_refused_with_the_member() {
+    fn invalid_jwk_error_identifies_field() {
         let good = jwk_of(&SigningKey::generate(Curve::P256).unwrap());
         for (name, value, expected) in [
             ("alg", json!("RSA1_5"), "RSA1_5"),

@@ -84,7 +84,7 @@ mod tests {
     use crate::{SigningKey, rsa_numbers, wrap::generate_rsa_pair};
 
     #[test]
-    fn keys_are_read_as_they_are_written() {
+    fn ec_and_rsa_keys_round_trip_through_jwk() {
         for curve in [Curve::P256, Curve::P384, Curve::P521] {
             let key = SigningKey::generate(curve).unwrap();
             let jwk = Value::Object(key.public().to_jwk());
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn the_member_at_fault_is_named() {
+    fn jwk_error_identifies_invalid_field() {
         let good = SigningKey::generate(Curve::P256).unwrap().public().to_jwk();
         for (name, value, expected) in [
             ("kty", json!("oct"), "\"oct\""),

@@ -327,7 +327,7 @@ mod tests {
     use crate::{Curve, KeyFile};
 
     #[test]
-    fn an_encrypted_key_needs_its_passphrase() {
+    fn encrypted_ecdsa_key_requires_correct_passphrase() {
         for curve in [Curve::P256, Curve::P384, Curve::P521] {
             let key = SigningKey::generate(curve).unwrap();
             let pem = key.to_encrypted_pem("correct").unwrap();
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn an_encrypted_rsa_key_needs_its_passphrase() {
+    fn encrypted_rsa_key_requires_correct_passphrase() {
         let (_, plain) = crate::wrap::generate_rsa_pair().unwrap();
         let pem = encrypt_private_key(&plain, "correct").unwrap();
         let read = |passphrase: &'static str| {

@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_text_encoding_of_a_pem_file_is_parsed() {
+    fn pem_is_parsed_in_every_text_encoding() {
         let pem = "Bag Attributes\n-----BEGIN A-----\nAAEC\nAwQ=\n-----END A-----\n";
         let utf_16 = |mark: [u8; 2], write: fn(u16) -> [u8; 2]| {
             mark.into_iter()
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_do_not_quote_the_file() {
+    fn lenient_parser_errors_do_not_quote_input() {
         let secret = "SECRET".repeat(20);
         for (text, says) in [
             (format!("-----BEGIN A-----\n{secret}\n"), "truncated"),
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_do_not_quote_the_text() {
+    fn strict_parser_errors_do_not_quote_input() {
         let long = "SECRET".repeat(1000);
         for text in [
             format!("-----BEGIN PRIVATE KEY-----\nAA==\n-----END {long}-----\n"),

@@ -459,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_that_are_no_key_are_refused() {
+    fn invalid_key_parts_are_rejected() {
         let x = vec![1; 32];
         let y = vec![2; 32];
         for parts in [
@@ -508,7 +508,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_a_key_or_an_error(der: Vec<u8>, n: Vec<u8>, e: Vec<u8>) {
+        fn arbitrary_key_input_round_trips_or_fails_without_panic(der: Vec<u8>, n: Vec<u8>, e: Vec<u8>) {
             let _ = KeyParts::from_spki_der(&der);
             if let Ok(der) = (KeyParts::Rsa { n: n.clone(), e: e.clone() }).to_spki_der() {
                 prop_assert_eq!(KeyParts::from_spki_der(&der).unwrap(), KeyParts::Rsa { n: without_zeros(&n).to_vec(), e: without_zeros(&e).to_vec() });
@@ -517,7 +517,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_has_its_name_as_a_decentralized_identifier() {
+    fn did_key_matches_published_example() {
         // An example key for the `did:key` method.
         let x = "9489d3c65f1f8cb2a9fd40abc48d160e495a862fbbfbfe896ed8878e246f32f85e76129574705f8b61c263cb7f409c9c";
         let y = "cba375202fb6997c47ade113056ecade605cc34a86af70961c2b3eca5d3dc824112dcc9f1afed786a0278073aee7566f";
@@ -529,7 +529,7 @@ mod tests {
     }
 
     #[test]
-    fn key_kinds_have_their_common_names() {
+    fn key_kind_uses_common_algorithm_names() {
         let ec = |curve| key_kind(SigningKey::generate(curve).unwrap().public().spki_der());
         assert_eq!(
             [Curve::P256, Curve::P384, Curve::P521].map(ec),

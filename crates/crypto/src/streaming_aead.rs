@@ -273,14 +273,14 @@ mod tests {
 
     /// The test vectors were encrypted by tink-py 1.16 with 128-byte segments.
     #[test]
-    fn files_of_tink_are_decrypted() {
+    fn decrypts_files_encrypted_by_tink() {
         for (length, sealed) in [(0, TINK_EMPTY), (73, TINK_TWO_SEGMENTS)] {
             assert_eq!(opened(&hex::decode(sealed).unwrap(), 128).unwrap(), data(length));
         }
     }
 
     #[test]
-    fn files_of_any_length_are_restored() {
+    fn files_of_any_length_round_trip() {
         for length in [0, 1, 71, 72, 73, 183, 184, 185, 300] {
             let mut sealed = Vec::new();
             let read = encrypt_segments(&KEY, (&[7; SALT], [1; PREFIX]), 128, &*data(length), &mut sealed).unwrap();
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn modified_truncated_and_reordered_files_are_refused() {
+    fn modified_truncated_and_reordered_files_are_rejected() {
         let mut sealed = Vec::new();
         encrypt_segments(&KEY, (&[7; SALT], [1; PREFIX]), 128, &*data(300), &mut sealed).unwrap();
         let refused = |sealed: &[u8]| opened(sealed, 128).unwrap_err().kind() == io::ErrorKind::InvalidData;

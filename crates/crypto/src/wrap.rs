@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_private_key_decrypts() {
+    fn rsa_oaep_decrypts_only_with_matching_private_key() {
         let (public, private) = generate_rsa_pair().unwrap();
         let (_, other) = generate_rsa_pair().unwrap();
         let wrapped = rsa_oaep_encrypt(&public, b"share").unwrap();
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_of_any_length_are_wrapped() {
+    fn wrap_round_trips_data_of_any_length() {
         let (public, private) = generate_rsa_pair().unwrap();
         let (_, other) = generate_rsa_pair().unwrap();
         for length in [1, 7, 8, 9, 25_600 * 3] {

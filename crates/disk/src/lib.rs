@@ -389,14 +389,14 @@ mod tests {
     }
 
     #[test]
-    fn an_atomic_write_leaves_the_old_or_the_new_content() {
+    fn atomic_write_leaves_old_or_new_content_after_crash() {
         for seed in 0..500 {
             assert!(holds(seed, None), "seed {seed}");
         }
     }
 
     #[test]
-    fn every_sync_of_an_atomic_write_is_needed() {
+    fn atomic_write_needs_every_sync() {
         let disk = SimDisk::new();
         write_atomically(&disk, Path::new("/key"), OLD).unwrap();
         let syncs = disk.syncs_seen();
@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn an_atomic_write_replaces_a_temporary_left_by_a_crash() {
+    fn atomic_write_replaces_leftover_temporary_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("key");
         std::fs::write(dir.path().join("key.tmp"), b"half").unwrap();

@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn files_and_directories_are_for_the_owner_only() {
+    fn files_and_directories_are_owner_only() {
         let root = tempfile::tempdir().unwrap();
         let dir = root.path().join("state");
         RealDisk.create_dir(&dir).unwrap();
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn access_is_checked_without_a_change() {
+    fn check_access_does_not_modify_directory() {
         let dir = tempfile::tempdir().unwrap();
         RealDisk.check_access(dir.path()).unwrap();
         assert_eq!(RealDisk.list(dir.path()).unwrap(), [""; 0]);
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_created_ahead_has_its_length_and_replaces_a_leftover() {
+    fn create_ahead_preallocates_and_replaces_leftover_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("next");
         std::fs::write(&path, "left by a crash").unwrap();
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_has_one_holder() {
+    fn lock_is_exclusive() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("lock");
         let held = RealDisk.lock(&path).unwrap();
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_reads_back_what_was_written() {
+    fn file_reads_back_written_data() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
         let mut file = RealDisk.create_new(&path).unwrap();
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn names_change_within_a_directory_only() {
+    fn rename_is_limited_to_one_directory() {
         let dir = tempfile::tempdir().unwrap();
         let a = dir.path().join("a");
         let b = dir.path().join("b");
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_sync_poisons_the_file() {
+    fn failed_sync_poisons_file() {
         // A pipe cannot be synced.
         let (reader, _writer) = io::pipe().unwrap();
         let file = File::from(std::os::fd::OwnedFd::from(reader));

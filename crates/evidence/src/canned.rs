@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_file_provides_evidence_for_its_own_key_only() {
+    async fn recorded_evidence_is_returned_only_for_its_own_key() {
         for folder in ["caci/encryption", "caci/signing", "cvm/encryption"] {
             let canned = Canned::read(&genuine(&format!("{folder}/attestation.json"))).unwrap();
             let key = std::fs::read_to_string(genuine(&format!("{folder}/pub_key.pem"))).unwrap();
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn other_files_are_refused_by_name() {
+    fn invalid_evidence_file_error_includes_file_name() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("attestation.json");
         let read = |content: &[u8]| {

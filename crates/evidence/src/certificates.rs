@@ -434,7 +434,7 @@ mod tests {
     use crate::certificates::*;
 
     #[test]
-    fn addresses_at_amd_are_those_of_the_specification() {
+    fn kds_urls_match_amd_specification() {
         let id: Vec<u8> = (0..64).collect();
         let url = |family, bytes| chip_url("https://kdsintf.amd.com/", family, &id, Tcb::new(family, bytes));
         let chip = hex::encode(&id);
@@ -461,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_chain_is_evicted() {
+    fn cache_evicts_oldest_chain() {
         let cache = Cache::new(2);
         for chain in ["a", "b", "a", "c"] {
             cache.keep(chain.into());

@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_depends_on_chip_policy_measurement_and_firmware() {
+    fn key_request_selects_chip_policy_measurement_and_tcb() {
         let message = message(KeyInputs {
             tcb: 0xdb18_0000_0000_0004,
             vmpl: 2,

@@ -94,7 +94,7 @@ mod tests {
     use crate::EvidenceError;
 
     #[tokio::test]
-    async fn an_earlier_document_serves_while_its_maker_does_not_answer() {
+    async fn stale_document_is_used_when_refresh_fails() {
         let documents = Documents {
             life: Duration::ZERO,
             ..Documents::default()
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_new_document_is_not_requested_again() {
+    async fn fresh_document_is_served_from_cache_until_evicted() {
         let documents = Documents::default();
         for subject in 0..=KEPT {
             assert_eq!(documents.get(&subject, async { Ok(subject) }).await.unwrap(), subject);

@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn reports_of_gpus_are_over_the_key_of_the_clean_room() {
+    async fn gpu_reports_are_bound_to_clean_room_key() {
         let gpu = Gpu::new(NOW).unwrap();
         let machine = TdxMachine::new(NOW).unwrap();
         for root in [gpu.root(), machine.root()] {

@@ -301,7 +301,7 @@ mod tests {
     use crate::*;
 
     #[test]
-    fn a_server_that_limits_its_clients_is_given_more_time_after_each_refusal() {
+    fn retry_delay_backs_off_exponentially_when_rate_limited() {
         let refused = |status, retry_after: Option<u64>| EvidenceError::Refused {
             url: String::new(),
             status,

@@ -119,7 +119,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn certificates_are_sorted_into_a_chain() {
+    fn table_certificates_are_ordered_into_chain() {
         let (bytes, chain) = genuine("genoa");
         let read = Table::read(&bytes).unwrap();
         assert_eq!(read.chain(), Some(chain.clone()));

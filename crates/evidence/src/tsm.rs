@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_report_comes_with_the_chain_of_the_host() {
+    async fn report_includes_host_certificate_chain() {
         let directory = tempfile::tempdir().unwrap();
         let wanted = report_data_of(b"key", None);
         let obtained = reports(directory.path())
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn under_an_svsm_reports_are_requested_for_the_vmpl_of_the_kernel() {
+    async fn report_uses_kernel_vmpl_under_svsm() {
         for (floor, counts, written) in [("0\n", 1, ""), ("1\n", 2, "1"), ("3\n", 2, "3")] {
             let directory = tempfile::tempdir().unwrap();
             let kernel = Kernel {
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn outdated_certificates_of_the_host_are_replaced() {
+    async fn outdated_host_certificates_are_replaced() {
         let directory = tempfile::tempdir().unwrap();
         let kernel = || Kernel {
             table: genuine("milan-v2").0,
@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_missing_chain_is_requested_elsewhere() {
+    async fn missing_chain_without_fallback_source_is_not_found() {
         let directory = tempfile::tempdir().unwrap();
         let kernel = Kernel {
             table: Vec::new(),
@@ -420,7 +420,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn without_configfs_tsm_there_is_no_evidence() {
+    async fn evidence_fails_without_configfs_tsm() {
         let directory = tempfile::tempdir().unwrap();
         let error = reports(directory.path()).evidence(b"key", None).await.unwrap_err();
         assert!(

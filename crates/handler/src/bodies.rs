@@ -214,7 +214,6 @@ macro_rules! described_as_its_parameter {
 
 described_as_its_parameter!(Sent Stored);
 
-
 /// All entries, without pagination.
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(rename = "{T}s")]
@@ -295,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn members_are_kept_as_they_were_sent() {
+    fn unchecked_fields_preserve_sent_values() {
         let draft = read(r#"{"name":"n","version":null,"labels":null,"other":1}"#).unwrap();
         assert_eq!((draft.name.as_str(), draft.data.truthy()), ("n", None));
         assert!(draft.version.is_none());
@@ -307,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_name_the_member() {
+    fn body_errors_identify_invalid_field() {
         for (body, says) in [
             ("null", "must be a JSON object, but is null"),
             ("[1]", "missing field `name`"),
@@ -320,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn responses_are_written_like_in_javascript() {
+    fn responses_use_javascript_formatting() {
         #[derive(Serialize)]
         struct Answer {
             b: Stored,

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_written_as_javascript_does() {
+    fn number_formatting_matches_javascript() {
         for (given, written) in [
             ("[1.0,2.5,-0.0,-0,1e3,null]", "[1,2.5,0,0,1000,null]"),
             (
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_stay_what_they_are() {
+    fn floats_round_trip_exactly() {
         for exact in [
             "0.30000000000000004",
             "0.36298962312359884",
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn members_named_like_an_index_come_first() {
+    fn array_index_keys_are_serialised_first() {
         let given = r#"{"b":{"1":1,"0":2},"10":[{"2":1,"x":2,"1":3}],"2":3,"01":4,"-1":5,"4294967295":6,"4294967294":7,"+1":8}"#;
         assert_eq!(
             rewritten(given),

@@ -455,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_is_json_that_can_be_kept() {
+    fn json_body_must_be_losslessly_storable() {
         let read = |body: &[u8]| {
             Input {
                 body: Bytes::copy_from_slice(body),

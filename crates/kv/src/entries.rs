@@ -314,7 +314,7 @@ mod tests {
 
         /// Uses long monotonic runs of keys, like those that counters produce, so that nodes split at their ends.
         #[test]
-        fn entries_behave_like_an_ordered_map(
+        fn entries_behave_like_btree_map(
             series in prop::collection::vec((any::<bool>(), any::<u16>(), 0..800u16, -2..3i16), 1..12),
         ) {
             let mut entries = MapEntries::default();
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_entries_are_equal_whatever_the_order_of_writes() {
+    fn equality_is_independent_of_insertion_order() {
         let (mut up, mut down) = (MapEntries::default(), MapEntries::default());
         for number in 0..200 {
             up.insert(key(number), version(number.into()));

@@ -59,7 +59,7 @@ fn play(tx: &mut Tx, model: &mut Model, steps: &[Step]) {
 
 proptest! {
     #[test]
-    fn transactions_behave_like_a_map(transactions in prop::collection::vec(prop::collection::vec(step(), 0..20), 0..12)) {
+    fn transactions_match_model_map(transactions in prop::collection::vec(prop::collection::vec(step(), 0..20), 0..12)) {
         let mut state = State::default();
         let mut model = Model::new();
         let mut snapshots = Vec::new();
@@ -86,7 +86,7 @@ proptest! {
 
     /// Maps and entries can be added in any order.
     #[test]
-    fn a_state_can_be_rebuilt_from_its_maps(
+    fn state_can_be_rebuilt_from_its_maps(
         transactions in prop::collection::vec(prop::collection::vec(step(), 0..20), 0..12),
         backwards: bool,
     ) {
@@ -120,7 +120,7 @@ proptest! {
 
     /// A conflict is reported if and only if running the second transaction after the first could change what it reads.
     #[test]
-    fn a_transaction_conflicts_exactly_if_its_reads_changed(
+    fn transaction_conflicts_iff_its_reads_changed(
         before in prop::collection::vec(step(), 0..12),
         first in prop::collection::vec(step(), 0..6),
         second in prop::collection::vec(step(), 0..6),
@@ -157,7 +157,7 @@ proptest! {
 }
 
 #[test]
-fn an_exact_transaction_follows_its_base_only() {
+fn exact_base_transaction_conflicts_with_any_later_one() {
     let mut state = State::default();
     state.apply(TxId::new(2, 1), &WriteSet::default());
     let mut tx = Tx::new(state.clone());
@@ -175,7 +175,7 @@ fn an_exact_transaction_follows_its_base_only() {
 }
 
 #[test]
-fn a_read_set_keeps_each_key_once() {
+fn read_set_deduplicates_repeated_reads() {
     let mut state = State::default();
     let mut writes = WriteSet::default();
     for key in 0..100_u8 {
@@ -201,7 +201,7 @@ fn a_read_set_keeps_each_key_once() {
 }
 
 #[test]
-fn values_have_the_version_of_their_transaction() {
+fn written_returns_version_from_base_state() {
     let mut state = State::default();
     let mut writes = WriteSet::default();
     writes.put("m", "k", "v");
@@ -213,7 +213,7 @@ fn values_have_the_version_of_their_transaction() {
 }
 
 #[test]
-fn decoded_writes_are_applied_like_others() {
+fn apply_decoded_matches_apply() {
     let mut copied = State::default();
     let mut moved = State::default();
     for seqno in 1..20 {

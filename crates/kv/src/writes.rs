@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn transaction_ids_are_parsed_as_they_are_written() {
+    fn tx_id_parses_only_view_dot_seqno() {
         assert_eq!("2.17".parse(), Ok(TxId::new(2, 17)));
         assert_eq!(TxId::new(2, 17).to_string(), "2.17");
         for bad in [

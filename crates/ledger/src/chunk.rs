@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ledger_is_contiguous() {
+    fn chunk_sequence_must_be_contiguous() {
         let all = Selection::default();
         let files = [
             "ledger_10-11",

@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chunk_that_is_completed_meanwhile_is_found() {
+    fn chunk_completed_after_listing_is_found() {
         let directory = directory(&["ledger_1-9.committed", "ledger_10-20.committed"]);
         let found = |name| renamed(directory.path(), name).unwrap();
         assert_eq!(found(ChunkName::open(10)), Some(ChunkName::committed(10, 20)));
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_without_chunk_files_is_an_error() {
+    fn directory_without_chunk_files_is_rejected() {
         let directory = directory(&["ledger_notes.txt", "node.json"]);
         let message = |directory: &Path| check_ledger(directory).unwrap_err().to_string();
         assert!(message(directory.path()).ends_with("this directory does not contain ledger chunk files (ledger_1…)"));

@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn every_root_and_proof_of_small_trees() {
+    fn small_trees_have_correct_roots_and_proofs() {
         let leaves = leaves(70);
         let tree = tree(&leaves);
         for size in 1..=70 {
@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_outside_the_tree() {
+    fn out_of_range_roots_and_proofs_are_rejected() {
         let tree = tree(&leaves(5));
         assert!(tree.root_at(0).is_err() && tree.root_at(6).is_err());
         assert!(tree.proof(5, 5).is_err() && tree.proof(0, 6).is_err() && tree.proof(0, 0).is_err());
@@ -397,7 +397,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn agrees_with_the_naive_tree(n in 2u64..3000, a in any::<u64>(), b in any::<u64>()) {
+        fn matches_naive_implementation(n in 2u64..3000, a in any::<u64>(), b in any::<u64>()) {
             let leaves = leaves(n);
             let tree = tree(&leaves);
             let size = 1 + a % n;
@@ -410,7 +410,7 @@ mod tests {
         }
 
         #[test]
-        fn a_flushed_tree_equals_the_parsed_one(n in 2u64..600, cuts in proptest::collection::vec(any::<u64>(), 1..4)) {
+        fn flushed_tree_equals_parsed_tree(n in 2u64..600, cuts in proptest::collection::vec(any::<u64>(), 1..4)) {
             let full = tree(&leaves(n));
             let mut cuts: Vec<u64> = cuts.into_iter().map(|cut| cut % n).collect();
             cuts.sort_unstable();
@@ -432,7 +432,7 @@ mod tests {
         }
 
         #[test]
-        fn a_truncated_tree_can_be_extended(n in 2u64..600, cut in any::<u64>()) {
+        fn truncated_tree_can_be_extended(n in 2u64..600, cut in any::<u64>()) {
             let leaves = leaves(n);
             let size = 1 + cut % n;
             let mut cut = tree(&leaves);
@@ -450,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_signature_has_two_leaves() {
+    fn first_signature_tree_serialises_with_two_leaves() {
         let bytes = tree_serialised(2).serialise(0, 2).unwrap();
         let leaf = hex::encode(sha256(&1u64.to_le_bytes()));
         assert_eq!(
@@ -461,7 +461,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_parsed_tree_can_be_extended(n in 2u64..500, a in any::<u64>(), more in 0u64..40) {
+        fn parsed_tree_can_be_extended(n in 2u64..500, a in any::<u64>(), more in 0u64..40) {
             let flushed = a % n;
             let full = tree_serialised(n + more);
             let bytes = full.serialise(flushed, n).unwrap();

@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn results_keep_the_order() {
+    fn results_preserve_input_order() {
         for count in [0usize, 1, 3, 4, 5, 100, 1001] {
             for min_share in [0, 1, 4, 200] {
                 let items: Vec<usize> = (0..count).collect();

@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn commit_evidence_is_that_of_ccf() {
+    fn commit_evidence_matches_ccf() {
         let secret = Secret::new(1, key());
         let commit = "c7001b5933cecf49103c001e22641f7141f8b207acd21878b6f435b3291917cd";
         assert_eq!(hex::encode(secret.commit_nonce_key()), commit);
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_applies_from_its_version_on() {
+    fn secret_applies_from_its_version_until_next() {
         let secrets = LedgerSecrets::from_keys([(30, key()), (1, key()), (7, key())]).unwrap();
         let version = |seqno| secrets.for_seqno(seqno).map(Secret::version);
         assert_eq!(
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_only_grow() {
+    fn secret_versions_must_increase() {
         let mut secrets = LedgerSecrets::new();
         secrets.push(5, key()).unwrap();
         assert!(secrets.push(5, key()).is_err());
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rekey_selects_the_candidate_that_decrypts_its_record() {
+    fn rekey_selects_candidate_that_decrypts_record() {
         let start = LedgerSecrets::from_keys([(1, other(1)), (7, other(2))]).unwrap();
         let rekey = record((7, 2), 3, None);
         let mut secrets = start.clone();
@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn the_record_of_a_restart_refers_to_a_known_secret() {
+    fn restart_record_must_refer_to_known_secret() {
         let mut secrets = LedgerSecrets::from_keys([(1, other(1)), (7, other(2))]).unwrap();
         secrets.apply_record(7, &record((1, 1), 2, Some(7)), &[]).unwrap();
         assert!(
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn debug_shows_no_key() {
+    fn debug_output_hides_keys() {
         let secret = Secret::new(1, key());
         let shown = format!("{secret:?}");
         assert!(!shown.contains("d917") && !shown.contains("217, 23"), "{shown}");
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn each_node_finds_its_own_secret() {
+    fn encrypted_for_node_selects_secret_by_node_id() {
         let mut writes = WriteSet::default();
         assert_eq!(encrypted_for_node(&writes, "aa").unwrap(), None);
         let json = r#"{"aa":[{"encrypted_secret":"AQI=","version":null}],"bb":[]}"#;

@@ -291,7 +291,7 @@ mod tests {
     use crate::shares::field::P;
 
     #[test]
-    fn thresholds_that_cannot_be_met() {
+    fn split_rejects_unreachable_thresholds() {
         assert!(split(&[1; 32], 0, 3).is_err());
         assert!(split(&[1; 32], 4, 3).is_err());
         assert!(split(&[1; 32], 2, 0).is_err());
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn debug_shows_no_secret() {
+    fn debug_output_hides_secret_and_shares() {
         let (secret, shares) = split(&[1; 32], 2, 3).unwrap();
         assert_eq!(
             format!("{secret:?} {:?}", shares[2]),
@@ -320,7 +320,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn only_threshold_many_shares_recover_the_secret(
+        fn secret_is_recovered_only_at_threshold(
             seed in any::<[u8; 32]>(), n in 1usize..9, k in any::<usize>(), skip in any::<usize>()
         ) {
             let threshold = 1 + k % n;
@@ -342,7 +342,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn laws_of_a_field(a in 0..P, b in 0..P) {
+        fn arithmetic_obeys_field_laws(a in 0..P, b in 0..P) {
             prop_assert_eq!(sub(add(a, b), b), a);
             prop_assert_eq!(mul(a, b), mul(b, a));
             prop_assert_eq!(mul(a, invert(a)), u32::from(a != 0));

@@ -240,7 +240,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_stays_text_and_other_bytes_become_hex() {
+    fn printable_bytes_show_as_text_and_others_as_hex() {
         assert_eq!(Shown::from(b"a \xc3\xa9\n".as_slice()), Shown::Text("a é\n".into()));
         assert_eq!(Shown::from([0; 8].as_slice()).to_string(), "0x0000000000000000");
         assert_eq!(Shown::from([0xff].as_slice()), Shown::Hex("ff".into()));

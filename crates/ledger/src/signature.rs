@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_signature_transaction_writes_three_tables_that_verify() {
+    fn signature_transaction_writes_three_verifiable_tables() {
         for curve in [Curve::P256, Curve::P384, Curve::P521] {
             let keys = keys(curve);
             let tree = tree(7);
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn the_tree_must_end_right_before_the_signature() {
+    fn tree_must_end_immediately_before_signature() {
         let keys = keys(Curve::P256);
         assert!(keys.sign(TxId::new(2, 8), &tree(7), 0).is_err());
         assert!(keys.sign(TxId::new(2, 6), &tree(7), 0).is_err());

@@ -399,7 +399,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn evidence_reads_back() {
+    fn evidence_round_trips() {
         let writes = evidence(&[7; 32], 19);
         let json = writes.get(tables::SNAPSHOT_EVIDENCE, &UNIT_KEY).flatten().unwrap();
         assert_eq!(parse_evidence(json).unwrap(), ([7; 32], 19));

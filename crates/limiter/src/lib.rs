@@ -290,7 +290,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slots_are_released_with_their_permits() {
+    fn dropping_permit_releases_slot() {
         let limiter = Limiter::new(Limit::slots("jobs", 2));
         let first = limiter.admit().unwrap();
         let second = limiter.admit().unwrap();
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_taken_as_a_permit_grows() {
+    fn growing_permit_counts_towards_byte_limit() {
         let limiter = Limiter::new(Limit::bytes("uploads", 4 << 20));
         let mut upload = limiter.admit_bytes(1 << 20).unwrap();
         upload.grow_to(3 << 20).unwrap();
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn one_caller_cannot_take_the_slots_of_others() {
+    fn per_caller_limit_leaves_slots_for_other_callers() {
         let limiter = Limiter::new(Limit::slots("streams", 3).per_caller(2));
         let mut permits = vec![limiter.admit_caller("a").unwrap(), limiter.admit_caller("a").unwrap()];
         let exceeded = limiter.admit_caller("a").unwrap_err();

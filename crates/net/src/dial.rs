@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn families_take_turns_in_the_order_of_the_resolver() {
+    fn address_families_alternate_in_resolver_order() {
         let found = interleaved(&addresses(&[
             "[::1]:1",
             "[::2]:1",
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_address_that_leads_nowhere_costs_a_moment() {
+    async fn unresponsive_address_delays_connection_only_briefly() {
         let (dead, _waiting, _listener) = silent().await;
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let live = listener.local_addr().unwrap();
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_refusal_leads_to_the_next_address_at_once() {
+    async fn refused_connection_tries_next_address_immediately() {
         // The socket never listens, and stays bound so that another test's server cannot get its port.
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
         socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();

@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn each_side_needs_an_accepted_certificate_and_its_key() {
+    fn both_sides_need_accepted_certificate_and_matching_key() {
         let client = Party::new("CN=client");
         let server = Party::new("CN=server");
         let other = Party::new("CN=other");
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn only_optional_certificates_can_be_left_out() {
+    fn client_certificate_is_required_unless_optional() {
         let server = Party::new("CN=server");
         let known = &server.certificate;
         let shown = || (&server, of_server(known));
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn tls_12_can_be_refused() {
+    fn tls13_only_rejects_tls12() {
         let party = Party::new("CN=both");
         let known = &party.certificate;
         let run = |version| {

@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_lost_on_a_full_disk_are_counted_once_there_is_room() {
+    fn lines_lost_to_full_disk_are_reported_after_recovery() {
         let mut output = LogOutput {
             out: Disk {
                 room: 6,
@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_stands_still_delays_nobody_and_learns_of_the_gap() {
+    fn stalled_reader_does_not_block_and_sees_drop_count() {
         let (pipe, reader) = mpsc::sync_channel(0);
         let queue = Arc::new(Queue::new());
         let writing = queue.clone();
@@ -470,7 +470,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_after_the_reader_has_gone_are_dropped() {
+    fn lines_are_dropped_after_reader_closes() {
         let (pipe, reader) = mpsc::sync_channel(0);
         drop(reader);
         let mut output = LogOutput {
@@ -498,7 +498,7 @@ mod tests {
     }
 
     #[test]
-    fn other_directives_stay_as_they_are() {
+    fn unrelated_directives_are_unchanged() {
         for directives in [
             "",
             "debug",
@@ -513,7 +513,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directive_follows_modules_that_left_the_target() {
+    fn directive_applies_to_modules_moved_out_of_target() {
         let translated = translate("node::certificates::keeper=off,node::certificates=debug");
         assert_eq!(
             translated,

@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_lose_their_secrets() {
+    fn secrets_are_redacted_from_urls_and_key_references() {
         for (text, shown) in [
             (
                 "https://ada:hunter2@a.example:1/x does not",

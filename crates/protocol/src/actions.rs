@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_action_belongs_to_the_contract_in_its_arguments() {
+    fn action_contract_is_read_from_its_arguments() {
         let contract = |name: &str, arguments: Value| {
             let found = shipped_action(name)?.contract_in(&arguments)?.to_owned();
             Some(found)

@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn the_parties_of_a_contract_decide_on_all_that_belongs_to_it() {
+    fn contract_parties_decide_on_its_actions() {
         let policy = |contract: &str| action("set_clean_room_policy", json!({"contractId": contract}));
         let new = contract("new", json!({"parties": ["ada", "cedar"]}));
         assert_eq!(deciders(json!([policy("old")])), "ada birch");
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn the_consortium_decides_on_the_rest() {
+    fn consortium_decides_on_actions_without_parties() {
         let open = action("transition_service_to_open", json!({}));
         let confirmed = action("assert_service_identity", json!({}));
         let new = contract("new", json!({"parties": ["ada"]}));
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn the_parties_of_a_replaced_contract_agree_to_its_end() {
+    fn replaced_contract_parties_must_approve_replacement() {
         let new = |replaced: &str| contract("new", json!({"parties": ["cedar"], "replaces": replaced}));
         assert_eq!(deciders(json!([new("old")])), "ada birch cedar");
         assert_eq!(deciders(json!([new("open")])), "all");
@@ -261,13 +261,13 @@ mod tests {
     }
 
     #[test]
-    fn a_successor_agrees_to_become_a_party() {
+    fn successor_must_approve_becoming_party() {
         let parties = json!({"contractId": "old", "parties": [{"id": "ada", "newId": "cedar"}]});
         assert_eq!(deciders(json!([action("extend_contract", parties)])), "ada birch cedar");
     }
 
     #[test]
-    fn members_are_named_once() {
+    fn deciders_list_each_member_once() {
         let deciders = Deciders {
             consortium: true,
             parties: BTreeSet::from(["ada".to_owned()]),

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_of_another_type_count_as_absent() {
+    fn fields_of_wrong_type_are_absent() {
         let record = json!({"name": "ada", "count": 3, "all": ["a", 5]});
         assert_eq!((record.text("name"), record.text("count")), (Some("ada"), None));
         assert_eq!((record.number("count"), record.number("name")), (Some(3), None));
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_value_adds_nothing() {
+    fn add_some_ignores_none() {
         let mut record = Map::new();
         add_some(&mut record, "a", Some("b"));
         add_some(&mut record, "c", None::<u64>);

@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_who_only_serve_the_consortium_are_not_counted() {
+    fn operators_are_not_voting_members() {
         for (data, expected) in [
             (Value::Null, true),
             (json!({"identifier": "ada", "isOperator": false}), true),
@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_text() {
+    fn given_name_must_be_string() {
         assert_eq!(given_name(&json!({"name": "Ada", "identifier": "ada"})), Some("ada"));
         assert_eq!(given_name(&json!({"name": "Ada", "identifier": 1})), Some("Ada"));
         assert_eq!(given_name(&Value::Null), None);

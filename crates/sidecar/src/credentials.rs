@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn request_bodies_have_the_documented_members() {
+    async fn request_bodies_have_documented_fields() {
         for (folder, platform) in [("caci", "snp-caci"), ("cvm", "snp-cvm")] {
             let credentials = Credentials::canned(&canned(&format!("{folder}/encryption/attestation.json"))).unwrap();
             let proof = credentials.proof().await.unwrap();
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrapped_value_opens_only_with_its_key() {
+    fn wrapped_value_decrypts_only_with_matching_key() {
         let key = Key::generate().unwrap();
         let other = Key::generate().unwrap();
         let wrapped = wrap::wrap_for(key.public_pem(), &[7; 32], b"secret").unwrap();

@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn discovery_requires_the_expected_host_data_and_a_bound_payload() {
+    fn discovery_requires_expected_host_data_and_bound_payload() {
         let (report, bound) = genuine();
         let refused = |host_data: &str, report: &Value, payload: &str| {
             discovery(host_data)
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn digests_are_compared() {
+    fn discovery_checks_constitution_and_application_digests() {
         let key = SigningKey::generate(Curve::P384).unwrap();
         let certificate = self_signed(
             &key,

@@ -462,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_transaction_is_looked_for_with_growing_pauses() {
+    fn missing_transaction_is_rechecked_with_backoff() {
         let mut refusal = Refusal::new(missing(), None);
         let mut pauses = Vec::new();
         for _ in 0..8 {
@@ -478,7 +478,7 @@ mod tests {
     }
 
     #[test]
-    fn another_receipt_is_refused_for_good() {
+    fn conflicting_receipt_blocks_service_permanently() {
         let field = |text: &str| text.to_owned();
         let differs = Fork::Differs {
             tx_id: TxId::new(2, 5),

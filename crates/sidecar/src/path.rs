@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_prefix_cannot_leave_the_service() {
+    fn path_prefix_rejects_traversal_and_invalid_characters() {
         assert_eq!(prefix("/app/contracts/c-1.0/").unwrap(), "app/contracts/c-1.0");
         for bad in [
             "",
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_query_value_cannot_add_a_parameter() {
+    fn query_value_cannot_inject_parameter() {
         for value in ["x&iss=https://other", "x=y"] {
             assert!(
                 query(&[("sub", value)])

@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_repeated_until_it_is_answered() {
+    fn request_id_is_reused_until_response_arrives() {
         let requests = UnansweredRequests::default();
         let (first, _) = ask(&requests, "a", lost());
         assert_eq!(first.len(), 32);
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_was_never_carried_out_is_forgotten() {
+    fn request_without_effect_is_forgotten() {
         let requests = UnansweredRequests::default();
         for outcome in [unsent(), refused(403), refused(503)] {
             ask(&requests, "a", outcome);
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_hears_that_an_earlier_attempt_may_have_been_carried_out() {
+    fn unsent_retry_after_lost_response_has_unknown_outcome() {
         let requests = UnansweredRequests::default();
         let is_unknown = |outcome| {
             let why = ask(&requests, "a", outcome).1.unwrap();
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_its_program_does_not_await_is_unanswered() {
+    fn cancelled_request_counts_as_unanswered() {
         let requests = UnansweredRequests::default();
         let given_up = requests
             .next("a", String::new(), REPEATABLE)
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn few_requests_are_remembered() {
+    fn number_of_remembered_requests_is_bounded() {
         let requests = UnansweredRequests::default();
         for number in 0..2 * MAX_REQUESTS {
             ask(&requests, &number.to_string(), lost());

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn questions_are_kept_until_the_clean_room_changes_one() {
+    fn questions_are_cached_until_invalidated() {
         let kept = KeptQuestions::default();
         let none = Committed {
             value: Vec::new(),

@@ -519,7 +519,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_owner_is_a_member_by_id_or_unique_name() {
+    fn owner_resolves_by_member_id_or_unique_name() {
         let member = |id: &str, name: &str| {
             json!({
                 "memberId": id, "certificate": "", "recoveryRole": "NonParticipant", "status": "Active",

@@ -428,7 +428,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn requests_over_the_limit_are_refused_immediately() {
+    async fn requests_over_limit_are_rejected_immediately() {
         let watched = Arc::new(Guard::default());
         let app = Router::new()
             .route("/", get(async || "served"))
@@ -449,7 +449,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_the_service_may_have_lost_has_an_unknown_outcome() {
+    fn failed_replication_maps_to_unknown_outcome() {
         let refused = |code: &str| {
             let why = ClientError::Refused {
                 status: 503,
@@ -464,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_is_json_with_or_without_a_byte_order_mark() {
+    fn json_body_parses_with_or_without_byte_order_mark() {
         for body in [&b"{\"rows\": 1}"[..], b"\xef\xbb\xbf{\"rows\": 1}"] {
             assert_eq!(parse(body).unwrap(), serde_json::json!({"rows": 1}));
         }

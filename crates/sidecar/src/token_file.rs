@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_file_is_replaced_atomically_with_mode_0600() {
+    fn token_file_is_replaced_atomically_with_mode_0600() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("token");
         fs::write(&path, "older, and open to everybody").unwrap();
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn dropping_removes_the_token_file_unless_it_has_other_content() {
+    fn drop_removes_token_file_unless_overwritten() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("token");
         for (later, stays) in [(None, false), (Some("of another"), true)] {
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_token_file_path_is_rejected_at_once() {
+    fn invalid_token_file_path_is_rejected_immediately() {
         let directory = tempfile::tempdir().unwrap();
         for (path, says) in [
             (directory.path().to_path_buf(), "the path is a directory"),
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_renewed_at_half_its_lifetime_and_retried_with_backoff() {
+    fn token_renews_at_half_lifetime_and_retries_with_backoff() {
         let mut file = TokenFile::new("token", request()).unwrap();
         let seconds = |file: &mut TokenFile, outcome| file.pause(&outcome).as_secs();
         let failure = || Err(SidecarError::answer("x"));
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_lifetime_error_shortens_the_lifetime() {
+    fn only_lifetime_error_shortens_token_lifetime() {
         let invalid_path = |status, code: &str, message: &str| {
             let code = code.to_owned();
             let message = message.to_owned();

@@ -50,7 +50,7 @@ async fn event(sidecar: SocketAddr, query: &str, body: &str) -> (u16, Value) {
 }
 
 #[tokio::test]
-async fn a_program_learns_whether_its_event_may_have_been_recorded() {
+async fn event_error_shows_whether_event_may_be_recorded() {
     let keys = Keys::generate();
     let service = Server::start(&keys, Answers::new()).await;
     let sidecar = sidecar(&service, &keys).await;
@@ -76,7 +76,7 @@ async fn a_program_learns_whether_its_event_may_have_been_recorded() {
 }
 
 #[tokio::test]
-async fn a_request_without_a_body_names_the_missing_body() {
+async fn request_without_body_is_rejected() {
     let keys = Keys::generate();
     let service = Server::start(&keys, Answers::new()).await;
     let sidecar = sidecar(&service, &keys).await;

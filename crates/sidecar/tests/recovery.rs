@@ -51,7 +51,7 @@ fn without_pinned(mut answers: Answers) -> Answers {
 }
 
 #[tokio::test]
-async fn requests_go_on_once_the_service_shows_the_pinned_receipt() {
+async fn requests_resume_once_service_has_pinned_receipt() {
     let keys = Keys::generate();
     let consortium = Consortium::new();
     let pinned = receipt(&keys, 1);
@@ -80,7 +80,7 @@ async fn requests_go_on_once_the_service_shows_the_pinned_receipt() {
 }
 
 #[tokio::test]
-async fn a_clean_room_follows_a_recovered_service() {
+async fn clean_room_follows_recovered_service() {
     let keys = Keys::generate();
     let next = Keys::generate();
     let consortium = Consortium::new();
@@ -120,7 +120,7 @@ async fn a_clean_room_follows_a_recovered_service() {
 
 /// At first, the original service responds only to the liveness check, as it would while its nodes are busy.
 #[tokio::test]
-async fn a_clean_room_stays_with_a_service_that_lives_beside_its_recovered_copy() {
+async fn clean_room_prefers_live_service_over_recovered_copy() {
     let keys = Keys::generate();
     let next = Keys::generate();
     let consortium = Consortium::new();
@@ -142,7 +142,7 @@ async fn a_clean_room_stays_with_a_service_that_lives_beside_its_recovered_copy(
 
 /// The discovery endpoint attests only the service's software, not that it is the same service as before.
 #[tokio::test]
-async fn a_discovered_certificate_needs_the_members_after_a_recovery() {
+async fn discovery_after_recovery_requires_member_endorsement() {
     let keys = Keys::generate();
     let next = Keys::generate();
     let consortium = Consortium::new();

@@ -104,7 +104,7 @@ mod tests {
     use crate::stand_in::Server;
 
     #[test]
-    fn a_service_account_gets_a_token_with_the_rights_of_a_user() {
+    fn service_account_gets_token_on_behalf_of_user() {
         // Google responds with 401 `unauthorized_client` if the service account lacks domain-wide delegation.
         let server = Server::start(|request| match claims(&request.body)["sub"].as_str() {
             Some("cgs@ada.example") => (200, json!({ "access_token": "ya29.a", "expires_in": 3599 })),

@@ -134,8 +134,8 @@ fn pin() -> std::result::Result<Zeroizing<String>, String> {
 
 #[test]
 #[ignore = "needs SoftHSM2"]
-fn a_key_signs_and_decrypts_in_its_token() {
-    alone("a_key_signs_and_decrypts_in_its_token", |token| {
+fn token_key_signs_and_decrypts() {
+    alone("token_key_signs_and_decrypts", |token| {
         let public = token.generate("ada");
         let opened = token.open("object=ada").unwrap();
         assert_eq!((opened.key.public(), opened.certificate.is_none()), (&public, true));
@@ -171,8 +171,8 @@ fn a_key_signs_and_decrypts_in_its_token() {
 
 #[test]
 #[ignore = "needs SoftHSM2"]
-fn keys_on_p256_of_other_tools_sign() {
-    alone("keys_on_p256_of_other_tools_sign", |token| {
+fn p256_key_from_other_tool_signs() {
+    alone("p256_key_from_other_tool_signs", |token| {
         create_key(&token.session(), &[]);
         let opened = token.open("id=%01").unwrap();
         assert_eq!(opened.key.public().curve(), crypto::Curve::P256);
@@ -191,8 +191,8 @@ fn keys_on_p256_of_other_tools_sign() {
 
 #[test]
 #[ignore = "needs SoftHSM2"]
-fn keys_with_one_id_are_told_apart_by_label_and_public_key() {
-    alone("keys_with_one_id_are_told_apart_by_label_and_public_key", |token| {
+fn keys_sharing_id_are_distinguished_by_label_and_public_key() {
+    alone("keys_sharing_id_are_distinguished_by_label_and_public_key", |token| {
         let session = token.session();
         session.login(UserType::User, Some(&PIN.into())).unwrap();
         let curve = vec![0x06, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 3, 1, 7];
@@ -243,8 +243,8 @@ fn create_key(session: &Session, further: &[Attribute]) {
 
 #[test]
 #[ignore = "needs SoftHSM2"]
-fn certificates_that_are_not_stored_in_the_token_are_ignored() {
-    alone("certificates_that_are_not_stored_in_the_token_are_ignored", |token| {
+fn session_object_certificates_are_ignored() {
+    alone("session_object_certificates_are_ignored", |token| {
         let session = token.session();
         create_key(&session, &[]);
         let key = token.open("id=%01").unwrap().key;
@@ -286,50 +286,44 @@ fn certificates_that_are_not_stored_in_the_token_are_ignored() {
 
 #[test]
 #[ignore = "needs SoftHSM2"]
-fn a_key_that_wants_the_pin_each_time_gets_it_for_each_signature() {
-    alone(
-        "a_key_that_wants_the_pin_each_time_gets_it_for_each_signature",
-        |token| {
-            let session = token.session();
-            create_key(&session, &[Attribute::AlwaysAuthenticate(true)]);
-            let key = token.taking_parts().open("object=ada").unwrap().key;
-            for message in [b"first", b"later"] {
-                key.public().verify(message, &key.sign(message).unwrap()).unwrap();
-            }
+fn always_authenticate_key_gets_pin_for_each_signature() {
+    alone("always_authenticate_key_gets_pin_for_each_signature", |token| {
+        let session = token.session();
+        create_key(&session, &[Attribute::AlwaysAuthenticate(true)]);
+        let key = token.taking_parts().open("object=ada").unwrap().key;
+        for message in [b"first", b"later"] {
+            key.public().verify(message, &key.sign(message).unwrap()).unwrap();
+        }
 
-            session.set_pin(&PIN.into(), &"975310".into()).unwrap();
-            let refusal = || key.sign(b"message").unwrap_err().to_string();
-            let first = refusal();
-            assert!(first.starts_with("the PIN for token \"cgs\" is incorrect"), "{first}");
-            let second = refusal();
-            assert!(second.contains("was already rejected, and was not retried"), "{second}");
-        },
-    );
+        session.set_pin(&PIN.into(), &"975310".into()).unwrap();
+        let refusal = || key.sign(b"message").unwrap_err().to_string();
+        let first = refusal();
+        assert!(first.starts_with("the PIN for token \"cgs\" is incorrect"), "{first}");
+        let second = refusal();
+        assert!(second.contains("was already rejected, and was not retried"), "{second}");
+    });
 }
 
 #[test]
 #[ignore = "needs SoftHSM2"]
-fn a_key_that_wants_the_pin_each_time_is_refused_with_the_reason() {
-    alone(
-        "a_key_that_wants_the_pin_each_time_is_refused_with_the_reason",
-        |token| {
-            create_key(&token.session(), &[Attribute::AlwaysAuthenticate(true)]);
-            let error = token.open("object=ada").unwrap().key.sign(b"message").unwrap_err();
-            assert!(matches!(error, SignerError::Unsuitable { .. }), "{error:?}");
-            assert!(
-                error
-                    .to_string()
-                    .contains("the token requires the PIN for every signature"),
-                "{error}"
-            );
-        },
-    );
+fn always_authenticate_key_fails_without_multipart_signing() {
+    alone("always_authenticate_key_fails_without_multipart_signing", |token| {
+        create_key(&token.session(), &[Attribute::AlwaysAuthenticate(true)]);
+        let error = token.open("object=ada").unwrap().key.sign(b"message").unwrap_err();
+        assert!(matches!(error, SignerError::Unsuitable { .. }), "{error:?}");
+        assert!(
+            error
+                .to_string()
+                .contains("the token requires the PIN for every signature"),
+            "{error}"
+        );
+    });
 }
 
 #[test]
 #[ignore = "needs SoftHSM2"]
-fn an_id_may_be_typed_as_other_tools_print_it() {
-    alone("an_id_may_be_typed_as_other_tools_print_it", |token| {
+fn key_id_accepts_hex_formats_of_other_tools() {
+    alone("key_id_accepts_hex_formats_of_other_tools", |token| {
         let new = signer::generate(&token.reference("object=ada;id=ca6e01"), &pin).unwrap();
         for id in ["ca6e01", "CA:6E:01", "%ca%6e%01"] {
             assert_eq!(
@@ -350,8 +344,8 @@ fn an_id_may_be_typed_as_other_tools_print_it() {
 
 #[test]
 #[ignore = "needs SoftHSM2"]
-fn signatures_go_on_after_a_session_has_ended() {
-    alone("signatures_go_on_after_a_session_has_ended", |token| {
+fn signing_continues_after_session_ends() {
+    alone("signing_continues_after_session_ends", |token| {
         token.generate("ada");
         let key = token.open("object=ada").unwrap().key;
         let other = token.session();
@@ -371,8 +365,8 @@ fn signatures_go_on_after_a_session_has_ended() {
 
 #[test]
 #[ignore = "needs SoftHSM2"]
-fn a_removed_token_is_named() {
-    alone("a_removed_token_is_named", |token| {
+fn removed_token_is_reported_in_error() {
+    alone("removed_token_is_reported_in_error", |token| {
         token.generate("ada");
         let key = token.open("object=ada").unwrap().key;
         let configuration = PathBuf::from(env::var_os(CONFIGURATION).unwrap());
@@ -390,8 +384,8 @@ fn a_removed_token_is_named() {
 
 #[test]
 #[ignore = "needs SoftHSM2"]
-fn a_wrong_pin_is_tried_once() {
-    alone("a_wrong_pin_is_tried_once", |token| {
+fn wrong_pin_is_tried_only_once() {
+    alone("wrong_pin_is_tried_only_once", |token| {
         token.generate("ada");
         let open = |pin: &'static str| signer::open(&token.reference("object=ada"), &|| Ok(Zeroizing::new(pin.into())));
         let error = open("1111").unwrap_err().to_string();
@@ -415,8 +409,8 @@ fn a_wrong_pin_is_tried_once() {
 
 #[test]
 #[ignore = "needs SoftHSM2"]
-fn the_pin_may_be_in_a_file() {
-    alone("the_pin_may_be_in_a_file", |token| {
+fn pin_is_read_from_file() {
+    alone("pin_is_read_from_file", |token| {
         token.generate("ada");
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(file.path(), format!("{PIN}\nnote\n")).unwrap();
@@ -438,8 +432,8 @@ fn the_pin_may_be_in_a_file() {
 
 #[test]
 #[ignore = "needs SoftHSM2"]
-fn a_missing_token_or_key_is_named_with_those_that_are_there() {
-    alone("a_missing_token_or_key_is_named_with_those_that_are_there", |token| {
+fn missing_token_or_key_error_lists_available_ones() {
+    alone("missing_token_or_key_error_lists_available_ones", |token| {
         let error = token.open("object=ada").unwrap_err().to_string();
         assert!(
             error.starts_with("the private key pkcs11:token=cgs;object=ada"),

@@ -29,7 +29,7 @@ fn open(url: &str) -> Result<OpenKey> {
 }
 
 #[test]
-fn the_vault_signs_and_never_releases_the_key() {
+fn vault_signs_without_exporting_key() {
     for curve in [Curve::P256, Curve::P384, Curve::P521] {
         let vault = Vault::start();
         let version = vault.add_key("ada", curve);
@@ -61,7 +61,7 @@ fn the_vault_signs_and_never_releases_the_key() {
 }
 
 #[test]
-fn a_certificate_names_its_key() {
+fn certificate_reference_opens_its_key() {
     let vault = Vault::start();
     let version = vault.add_certificate("ada");
     for path in ["certificates/ada", &format!("certificates/ada/{version}")] {
@@ -83,7 +83,7 @@ fn a_certificate_names_its_key() {
 }
 
 #[test]
-fn a_resolved_reference_outlives_the_rotation_of_a_key() {
+fn resolved_reference_survives_key_rotation() {
     let vault = Vault::start();
     vault.add_certificate("ada");
     let known = vault.public_key("ada");
@@ -106,7 +106,7 @@ fn a_resolved_reference_outlives_the_rotation_of_a_key() {
 }
 
 #[test]
-fn the_newest_of_many_versions_is_found() {
+fn newest_versions_are_found_across_pages() {
     let vault = Vault::start();
     let versions: Vec<String> = (0..60).map(|_| vault.add_key("ada", Curve::P256)).collect();
     let found = signer::versions(&reference(&vault.url("keys/ada"))).unwrap();
@@ -117,7 +117,7 @@ fn the_newest_of_many_versions_is_found() {
 }
 
 #[test]
-fn advice_fits_the_cause_of_a_refusal() {
+fn error_advice_matches_cause_of_rejection() {
     let vault = Vault::start();
     vault.add_key("ada", Curve::P384);
     let error_of = |refusal: Reply| {
@@ -203,7 +203,7 @@ fn unusable_keys_and_wrong_signatures_are_refused() {
 }
 
 #[test]
-fn an_overloaded_vault_is_asked_again_after_growing_pauses() {
+fn throttled_request_is_retried_with_backoff() {
     let vault = Vault::start();
     vault.add_key("ada", Curve::P384);
     vault.refuse_next([throttled(), throttled()]);
@@ -217,7 +217,7 @@ fn an_overloaded_vault_is_asked_again_after_growing_pauses() {
 }
 
 #[test]
-fn a_pause_that_is_too_long_is_named_instead_of_waited_for() {
+fn excessive_retry_after_is_reported_without_waiting() {
     let vault = Vault::start();
     vault.add_key("ada", Curve::P384);
     let key = open(&vault.url("keys/ada")).unwrap().key;
@@ -242,7 +242,7 @@ fn a_pause_that_is_too_long_is_named_instead_of_waited_for() {
 }
 
 #[test]
-fn new_keys_are_made_in_the_vault_and_replace_none() {
+fn generate_creates_vault_key_and_never_replaces_one() {
     let vault = Vault::start();
     let generate = |path| signer::generate(&reference(&vault.url(path)), &|| panic!("a vault has no PIN"));
     let new = generate("keys/new").unwrap();

@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn amounts_are_exact_and_have_one_form() {
+    fn amounts_are_exact_and_serialise_canonically() {
         for (json, shown, again) in [
             ("500", "0.500", "500"),
             ("\"0.5\"", "0.500", "500"),
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_exact_is_refused() {
+    fn inexact_or_malformed_amounts_are_rejected() {
         for json in [
             "0.5",
             "-1",
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn sums_stay_in_bounds() {
+    fn arithmetic_saturates() {
         let one = Amount::parse("0.000001").unwrap();
         assert_eq!(one.plus(one).to_string(), "0.000002");
         assert_eq!(Amount::MAX.plus(one), Amount::MAX);

@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn duplicate_members_are_rejected_at_any_depth() {
+    fn duplicate_keys_are_rejected_at_any_depth() {
         for text in [r#"{"a":1,"a":1}"#, r#"{"a":1,"\u0061":2}"#, r#"[{"b":{"":0,"":0}}]"#] {
             let error = from_unique_json(text.as_bytes()).unwrap_err().to_string();
             assert!(error.starts_with("duplicate member"), "{error}");
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn stored_json_has_only_numbers_that_round_trip() {
+    fn storable_json_rejects_numbers_that_do_not_round_trip() {
         assert_eq!(
             from_kept_json(br#"{"a":[1.50,1e3]}"#).unwrap(),
             serde_json::json!({"a": [1.5, 1000.0]})

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn all_supported_encodings_decode_to_the_same_text() {
+    fn supported_encodings_decode_to_same_text() {
         let windows = TEXT.replace('\n', "\r\n");
         let marked = |text: &str| format!("\u{feff}{text}");
         for (saved, bytes) in [
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn files_that_are_not_text_are_rejected_with_the_cause() {
+    fn non_text_files_are_rejected_with_cause() {
         for (bytes, why) in [
             (&b"eins\nzw\xf6lf\n"[..], NotText::Encoding { line: 2, byte: 0xf6 }),
             (b"\xff\xfea", NotText::Utf16),
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_read_up_to_a_limit() {
+    fn read_enforces_size_limit() {
         assert_eq!(read(&b"abc"[..], 3).unwrap(), "abc");
         let long = read(&b"abcd"[..], 3).unwrap_err();
         assert_eq!(

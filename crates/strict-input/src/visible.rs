@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn spelling_of_any_script_stays() {
+    fn invisible_characters_used_in_spelling_are_preserved() {
         for text in [
             "داده\u{200c}ها در زوریخ می\u{200c}مانند.",
             "क्\u{200d}ष और र्\u{200d}य",
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_characters_deceive_elsewhere() {
+    fn invisible_characters_outside_spelling_are_escaped() {
         for text in [
             "Ada\u{200d}",
             "\u{200c}داده",
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn the_direction_is_that_of_most_letters() {
+    fn text_direction_follows_majority_of_letters() {
         assert_eq!(
             is_right_to_left("Ada Hospital تدفع 10,000 EUR إذا خالفت هذا البند من العقد"),
             Some(true)

@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_panic_becomes_an_error() {
+    async fn panic_becomes_error() {
         assert_eq!(caught(async { 7 }).await, Ok(7));
         let panics = async {
             tokio::task::yield_now().await;
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mutex_can_be_locked_after_a_panic() {
+    fn mutex_can_be_locked_after_panic() {
         let shared = Mutex::new(1);
         let panics = AssertUnwindSafe(|| {
             let _locked = shared.lock();
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_task_that_panics_is_started_again_until_it_returns() {
+    async fn panicking_task_is_restarted_until_it_returns() {
         let starts = Cell::new(0);
         let begin = Instant::now();
         let work = || {

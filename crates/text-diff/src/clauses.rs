@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clause_is_a_paragraph_or_starts_with_a_number() {
+    fn clauses_split_at_paragraphs_and_numbers() {
         assert_eq!(numbered("One\nmore\n\n\nTwo\n"), ["1|One\nmore", "2|Two"]);
         let text =
             "Contract\n\n1. Purpose. We\n   train.\n2) Data\n§ 3 Ends 2027. 5 people\n4.2. Rest\n2027 is later\n";
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_heading_has_the_number_of_its_clause() {
+    fn heading_provides_clause_number() {
         let text = "Article 1 – Purpose\n\nWe train.\n\nArticle 2: Data\n\nArticle 1 applies to them.\n\nSection 4.1 Ends\n\nRest";
         assert_eq!(
             numbered(text),
@@ -201,12 +201,12 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_clauses_without_empty_lines_and_numbers() {
+    fn each_line_is_clause_without_blank_lines_or_numbers() {
         assert_eq!(numbered("3.5 million people\n12.\n"), ["1|3.5 million people", "2|12."]);
     }
 
     #[test]
-    fn only_blanks_before_the_first_clause_are_left_out() {
+    fn splitting_preserves_text_from_first_clause_on() {
         for text in ["a\n b\n\n\n§ 2 c\n\n", "x", "a\r\nb\n", "3. ä \n \n\u{a0}4) ö 1\n"] {
             let whole: String = clauses(text)
                 .iter()

@@ -244,7 +244,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn deep_nesting_does_not_multiply_the_rendered_size() {
+    fn deep_nesting_does_not_inflate_rendered_size() {
         let text = format!("{}{}0{}", "[".repeat(120), "0,".repeat(1000), "]".repeat(120));
         let document: Value = serde_json::from_str(&text).unwrap();
         let rendered = lines(&document);
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_diff_of_unrelated_texts_is_bounded_in_time() {
+    fn diff_of_unrelated_texts_finishes_in_bounded_time() {
         let text = |step: u64| {
             (0..120_000)
                 .map(|n: u64| format!("{}\n", n * step % 120_011))
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_member_is_one_removed_and_one_added_line() {
+    fn changed_field_diffs_as_one_line() {
         let diff = documents("service", "file", &json!({"a": 1, "b": 2}), &json!({"a": 1, "b": 3}));
         assert!(diff.starts_with("--- service\n+++ file\n@@"), "{diff}");
         assert!(diff.contains("\n-  \"b\": 2\n+  \"b\": 3\n"), "{diff}");
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_line_of_a_text_is_one_removed_and_one_added_line() {
+    fn changed_line_in_string_diffs_as_one_line() {
         let text = |number: u32| {
             (1..300)
                 .map(|at| format!("§ {at}  {}\n", if at == 10 { number } else { at }))
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn a_string_differs_from_equal_looking_json() {
+    fn string_differs_from_lookalike_json() {
         for (text, value) in [
             ("5", json!(5)),
             ("{\n  \"a\": 1\n}", json!({"a": 1})),
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn the_changed_words_of_a_long_line_are_repeated() {
+    fn changed_words_in_long_line_are_highlighted() {
         let marked = |label: &str, most: u32| format!("\\ {label} … group 9, at most {most} people. § 10 The …\n");
         let expected = marked("before:", 70) + &marked("now:   ", 7000);
         let old = paragraph(70);
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn other_differences_stay_as_they_are() {
+    fn other_diffs_get_no_word_highlights() {
         let long = paragraph(70);
         let ended = format!("{long}\n");
         for (old, new) in [
@@ -367,7 +367,7 @@ mod tests {
 
     #[test]
 
-    fn without_long_texts_it_is_indented_json() {
+    fn json_without_multiline_strings_is_pretty_printed() {
         for value in [
             json!({"a": {"b": [1, 2.5, "x\n", {}], "é\"": []}, "c": null}),
             json!([[], [true, "a\tb"]]),
@@ -380,7 +380,7 @@ mod tests {
 
     #[test]
 
-    fn a_text_is_shown_as_text() {
+    fn multiline_string_renders_as_plain_lines() {
         assert_eq!(lines(&json!("§ 1 \"a\"\n§ 2\n")), "§ 1 \"a\"\n§ 2\n");
         let value = json!({"data": "§ 1 \"a\"\n\n\"state\": 1\n", "list": ["a\nb", 1], "z": 0});
         let expected = r#"{

@@ -180,7 +180,7 @@ mod tests {
     use crate::clauses;
 
     #[test]
-    fn the_first_line_is_a_title_if_it_looks_like_one() {
+    fn first_line_is_title_only_if_it_looks_like_one() {
         for (text, expected) in [
             ("Vertrag Müller\n\n1. Zweck.\n", Some("Vertrag Müller")),
             ("契約\n\n第一条", Some("契約")),
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn headings_stand_above_a_text() {
+    fn headings_require_following_text() {
         let text = "Lease\n\n1. Definitions\n\n1.1 Data\n\nThe data of Ada.\n\n1.2 \"Room\" means a clean room.\n\n2. Law\nSwiss law.\n\n\
                     ANNEX\n\n(a) Prices\n\n(b) Fields\n\nAda Hospital";
         assert_eq!(
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn marks_begin_sub_clauses() {
+    fn sub_clause_markers_are_recognised() {
         for (line, expected) in [
             ("1.1 Data", Some((4, 0))),
             ("1.01(a) Data", Some((8, 0))),

@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn empty_cells_keep_the_others_in_their_columns() {
+    fn empty_cells_preserve_column_positions() {
         for row_of in [["May", "", "10 EUR"], ["", "", ""], ["May", "", ""], ["", "a|b", "c"]] {
             let line = row(&row_of.map(str::to_owned));
             assert_eq!(cells(&line).as_deref(), Some(&row_of[..]), "{line}");

@@ -297,7 +297,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn random_bytes_depend_on_the_purpose_and_the_request() {
+    fn random_bytes_depend_on_purpose_and_request_seed() {
         let context = AttestedContext::new(5, [1; 32], Arc::default());
         assert_eq!(context.random("a"), context.random("a"));
         assert_ne!(context.random("a"), context.random("b"));
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_keys_are_requested() {
+    fn missing_keys_are_requested_as_dependencies() {
         let context = AttestedContext::new(5, [1; 32], Arc::default());
         assert!(matches!(
             context.rsa_key(),

@@ -121,7 +121,7 @@ mod tests {
     use crate::testing::{member, token, world};
 
     #[test]
-    fn d17_accepted_members_read_and_active_ones_write() {
+    fn d17_accepted_members_can_read_but_only_active_members_can_write() {
         let mut tx = world();
         for id in ["active", "accepted"] {
             assert_eq!(authorise(&mut tx, &member(id)), Ok(()));
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_must_be_of_registered_users_of_their_tenant() {
+    fn token_user_must_be_registered_with_token_tenant() {
         let mut tx = Tx::new(State::default());
         tx.put(
             USER_IDENTITIES,

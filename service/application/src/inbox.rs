@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_sees_the_open_proposals_without_its_ballot() {
+    fn inbox_lists_open_proposals_member_has_not_voted_on() {
         let mut tx = world();
         let open = r#"{"actions":[{"name":"transition_service_to_open","args":{}}]}"#;
         propose(&mut tx, "p1", "Open", open);
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_confirms_a_restart_once() {
+    fn inbox_lists_restart_until_member_confirms() {
         let mut tx = world();
         let signed = r#"{"counter":3,"request":"AA=="}"#;
         for (row, shown) in [(r#"{"counter":3}"#, vec![item("resume", "3")]), (signed, Vec::new())] {
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn everybody_sees_a_removal_that_can_still_be_ended() {
+    fn inbox_lists_cancellable_removals_for_all_members() {
         let mut tx = world();
         let removal = r#"{"actions":[{"name":"remove_member","args":{"member_id":"active"}}]}"#;
         propose(&mut tx, "p", "Open", removal);
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn d43_the_owner_of_a_spare_key_sees_that_it_is_being_replaced() {
+    fn d43_inbox_lists_pending_spare_key_replacement() {
         let mut tx = world();
         let mut shown = |record: Value| {
             tx.put(MEMBER_KEYS, "active", record.to_string());
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn a_contract_that_waits_since_a_recovery_awaits_its_parties() {
+    fn inbox_lists_contract_awaiting_recovery_confirmation() {
         let mut tx = world();
         tx.put("public:ccf.gov.accepted_contracts", "limited", "{}");
         let terms = json!({"terms": {"parties": ["active"], "validUntil": "2030-01-01T00:00:00Z",
@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn parties_hear_of_a_limit_before_it_is_reached() {
+    fn inbox_warns_parties_before_limit_is_reached() {
         let mut tx = world();
         let secret = json!({"kind": "secret", "item": "active_key", "most": 10});
         let tokens = json!({"kind": "token", "most": 1, "perSeconds": 3600});
@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn a_contract_that_cannot_be_read_hides_nothing_else() {
+    fn unreadable_contract_does_not_hide_other_inbox_items() {
         let mut tx = world();
         let budgets = json!([{"name": "a", "most": 5, "warnAt": 1}]);
         let terms = json!({"terms": {"moon": "full", "budgets": budgets, "results": {}}});
@@ -444,7 +444,7 @@ mod tests {
     }
 
     #[test]
-    fn only_parties_are_asked_about_their_contract() {
+    fn inbox_lists_contract_proposals_only_for_parties() {
         let mut tx = world();
         tx.put(CONTRACT_TERMS, "live", r#"{"terms":{"parties":["other"]}}"#);
         let mut ask = |id: &str, actions: Value| {
@@ -477,7 +477,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_of_proposals_are_left_out() {
+    fn inbox_omits_proposal_contents() {
         let mut tx = world();
         let set = json!({"name": "set_contract", "args": {"contractId": "c", "contract": {"data": "long"}}});
         propose(&mut tx, "p", "Open", &json!({ "actions": vec![set; 9] }).to_string());
@@ -531,7 +531,7 @@ mod tests {
     }
 
     #[test]
-    fn d43_nothing_of_a_leaving_member_is_released_before_it_has_confirmed_the_restart() {
+    fn d43_leaving_member_data_is_withheld_until_it_confirms_restart() {
         let resuming = Err((503, "ServiceResuming"));
         let mut tx = restarted();
         assert_eq!(

@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_status_map_is_an_error() {
+    fn invalid_status_map_returns_error() {
         for text in [
             "{}",
             r#"{"serialized":5}"#,

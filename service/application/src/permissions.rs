@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn d57_consents_and_secrets_are_listed_under_every_id() {
+    fn d57_consents_and_secrets_with_unusual_ids_are_listed() {
         let mut tx = world();
         accept_contract(&mut tx, ".hid", &json!({}));
         accept_document(&mut tx, "d=1", ".hid", "active");
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn d57_records_of_others_neither_block_nor_extend_the_list() {
+    fn d57_other_members_records_neither_break_nor_extend_list() {
         let mut tx = world();
         accept_contract(&mut tx, "mine", &json!({}));
         let unknown_terms = json!({ "terms": { "parties": ["other"], "unknown": 1 } });
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn d57_only_the_callers_own_rollback_awaits_its_confirmation() {
+    fn d57_awaits_confirmation_reflects_only_callers_own_rollback() {
         for (held, expected) in [("active", true), ("accepted", false)] {
             let mut tx = world();
             tx.put(ACCEPTED_ROLLBACKS, held, "{}");

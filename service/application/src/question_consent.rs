@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn no_separator_hides_a_table_name() {
+    fn table_names_are_found_with_any_separator() {
         let spaces = (char::MIN..='\u{3000}').filter(|c| c.is_whitespace() || c.is_control());
         for space in spaces.filter(|c| *c != '\n') {
             let text = "people in patients\nby claims.kind by visits.ward\n$keyword sales.day";

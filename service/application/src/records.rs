@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn d02_the_version_has_the_identity_of_the_application() {
+    fn d02_version_response_identifies_application_build() {
         let application = Application {
             name: "cgs".into(),
             version: "0.1.0".into(),

@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn members_are_reminded_after_eleven_months_and_of_a_new_key() {
+    fn drill_is_due_after_eleven_months_and_voided_by_new_key() {
         let mut tx = rehearsed();
         assert_eq!(is_due(&mut tx, HOLDER, REMIND_AFTER), Ok(false));
         assert_eq!(is_due(&mut tx, HOLDER, REMIND_AFTER + 1), Ok(true));

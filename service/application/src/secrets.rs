@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_listed_by_id_and_stored_in_a_private_table() {
+    fn secrets_are_listed_by_id_and_stored_in_private_table() {
         let mut tx = world();
         assert_eq!(list(&mut tx, "c"), r#"{"value":[]}"#);
         let stored = put(&mut tx, &member("active"), "s1", r#"{"value":"very secret"}"#).unwrap();
@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_for_an_absent_secret_replaces_none() {
+    fn value_if_absent_never_replaces_existing_secret() {
         let mut tx = world();
         tx.put("secrets-old", "active_before", r#"{"value":"old"}"#);
         tx.put(terms::CONTRACT_TERMS, "c", r#"{"terms":{"replaces":"old"}}"#);
@@ -423,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deleted_secret_is_not_released_and_the_deletion_is_public() {
+    fn deleted_secret_is_not_released_and_deletion_is_public() {
         let mut tx = with_policy();
         let clean_room = container();
         put(&mut tx, &member("active"), "s", r#"{"value":"very secret"}"#).unwrap();
@@ -451,7 +451,7 @@ mod tests {
 
     /// A contract's clean rooms also receive the secrets of the contracts that it replaced.
     #[test]
-    fn a_deleted_secret_does_not_come_back_from_a_replaced_contract() {
+    fn deleted_secret_is_not_inherited_from_replaced_contract() {
         let mut tx = world();
         put(&mut tx, &member("active"), "s", r#"{"value":"new"}"#).unwrap();
         tx.put("secrets-old", "active_s", r#"{"value":"old"}"#);
@@ -461,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn d26_a_secret_is_a_string() {
+    fn d26_secret_value_must_be_non_empty_string_within_limit() {
         for (body, code, named) in [
             ("", "InvalidInput", "body"),
             ("{}", "ValueMissing", "Value must be supplied."),
@@ -488,7 +488,7 @@ mod tests {
     }
 
     #[test]
-    fn the_encoding_of_a_value_is_kept() {
+    fn secret_encoding_is_stored() {
         let mut tx = world();
         let body = r#"{"value":"_w==","encoding":"base64"}"#;
         assert_eq!(
@@ -509,13 +509,13 @@ mod tests {
     }
 
     #[test]
-    fn d17_accepted_members_store_nothing() {
+    fn d17_accepted_members_cannot_store_secrets() {
         let answer = put(&mut world(), &member("accepted"), "s", r#"{"value":"x"}"#);
         assert_eq!(refused(answer), (403, "CallerNotAuthorized"));
     }
 
     #[test]
-    fn d12_a_clean_room_must_present_evidence() {
+    fn d12_clean_room_must_present_evidence_to_store_secret() {
         assert_eq!(
             refused(put(&mut world(), &Caller::anonymous(), "s", "{}")),
             (400, "AttestationMissing")
@@ -555,7 +555,7 @@ mod tests {
     }
 
     #[test]
-    fn d33_a_secret_is_released_to_the_clean_room_and_recorded() {
+    fn d33_secret_is_released_to_clean_room_and_recorded() {
         let mut tx = with_policy();
         let clean_room = container();
         put(&mut tx, &member("active"), "s", r#"{"value":"very secret"}"#).unwrap();
@@ -577,7 +577,7 @@ mod tests {
     }
 
     #[test]
-    fn d26_nothing_is_released_without_a_policy_or_consent() {
+    fn d26_secret_release_requires_policy_and_consent() {
         let mut tx = with_policy();
         let clean_room = container();
         put(&mut tx, &member("active"), "s", r#"{"value":"very secret"}"#).unwrap();
@@ -603,7 +603,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clean_room_signs_the_secrets_that_it_stores() {
+    fn clean_room_must_sign_secrets_it_stores() {
         let mut tx = with_policy();
         let clean_room = container();
         let stored = put(
@@ -631,7 +631,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn d09_keys_of_secrets_do_not_collide(
+        fn d09_secret_storage_keys_do_not_collide(
             one in ("[a-c_-]{0,4}", "[a-c]{1,2}", "[a-c_-]{0,4}"),
             two in ("[a-c_-]{0,4}", "[a-c]{1,2}", "[a-c_-]{0,4}"),
         ) {

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn payloads_are_signed_with_the_published_key() {
+    fn payloads_are_signed_with_published_key() {
         let mut tx = with_policy();
         let clean_room = container();
         let mut asked = clean_room.request();
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_come_in_order() {
+    fn signing_errors_follow_fixed_order() {
         let mut body = json!({});
         for (member, value, code) in [
             ("attestation", json!({"evidence": "AAAA"}), "AttestationMissing"),

@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_date_counts_on_the_same_machine() {
+    fn elapsed_time_uses_uptime_within_same_boot() {
         let at = |date: i64, uptime: &str| Instant {
             date: Moment(date),
             uptime: Uptime::parse(uptime),

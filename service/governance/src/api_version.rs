@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_without_an_api_version_get_the_latest() {
+    fn missing_api_version_defaults_to_latest() {
         for raw in ["", "other=1", "api-version=latest"] {
             assert_eq!(ask(raw, ApiVersion::Preview), Ok(ApiVersion::V1), "{raw}");
         }

@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_transaction_has_ccfs_records() {
+    fn genesis_writes_ccf_compatible_records() {
         let (input, members) = genesis_input(1);
         let key = input.members[0].encryption_public_key.clone().unwrap();
         let node_key = input.node.info["public_key"].as_str().unwrap();
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn d31_the_restart_mode_is_recorded() {
+    fn d31_genesis_records_resume_mode() {
         let (mut input, _) = genesis_input(1);
         input.resume = ResumeMode::Witnessed;
         let writes = genesis(&input).unwrap();
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn d02_the_application_is_recorded() {
+    fn d02_genesis_records_application() {
         let (input, _) = genesis_input(1);
         let writes = genesis(&input).unwrap();
         assert_eq!(
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_threshold_of_zero_means_all_participants() {
+    fn zero_threshold_means_all_participants() {
         let (mut input, _) = genesis_input(2);
         input.members[1].encryption_public_key = input.members[0].encryption_public_key.clone();
         input.configuration.recovery_threshold = 0;

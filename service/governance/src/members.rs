@@ -159,7 +159,7 @@ mod tests {
     use crate::testing::{Consortium, body};
 
     #[test]
-    fn members_are_shown_with_roles_and_keys() {
+    fn member_list_includes_roles_and_keys() {
         let consortium = Consortium::accepted(2);
         let list = body(&list(&mut consortium.tx()).unwrap());
         let members = list["value"].as_array().unwrap();
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_name_the_unknown_member() {
+    fn error_identifies_unknown_member() {
         let consortium = Consortium::accepted(1);
         let error = read(&mut consortium.tx(), &"0".repeat(64), false).unwrap_err();
         assert_eq!((error.status, error.code), (404, "ResourceNotFound"));
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_have_ccfs_field_order() {
+    fn member_response_uses_ccf_field_order() {
         let consortium = Consortium::accepted(1);
         let Body::Json(text) = read(&mut consortium.tx(), &consortium.member(0).id, false)
             .unwrap()

@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn node_data_is_shown() {
+    fn node_response_includes_node_data() {
         let consortium = Consortium::accepted(1);
         let mut tx = consortium.tx();
         let id = "cd".repeat(32);
@@ -409,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_keeps_a_trusted_node_with_a_certificate_of_its_key() {
+    fn service_requires_trusted_node_with_matching_certificate() {
         let consortium = Consortium::accepted(1);
         let mut tx = consortium.tx();
         let id = "cd".repeat(32);
@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn evidence_of_hardware_is_shown_as_stored() {
+    fn hardware_evidence_is_returned_undecoded() {
         let stored = json!({"format": "AMD_SEV_SNP_v1", "quote": "cQ==", "endorsements": "ZQ==", "endorsed_tcb": "00"});
         assert_eq!(
             describe_quote(&stored),
@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn the_measurement_of_the_first_node_is_trusted() {
+    fn join_policy_lists_first_node_measurement() {
         let mut tx = Consortium::accepted(1).tx();
         tx.put(tables::NODES_SNP_HOST_DATA, "ab", r#""package policy""#);
         tx.put(tables::NODES_SNP_UVM_ENDORSEMENTS, "did:x", r#"{"feed":{"svn":"100"}}"#);
@@ -457,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn the_join_program_and_the_host_data_that_it_has_admitted_are_shown() {
+    fn join_policy_lists_join_program_and_signed_host_data() {
         let mut tx = Consortium::accepted(1).tx();
         let listed = body(&join_policy(&mut tx).unwrap())["snp"].clone();
         assert!(listed.get("joinProgram").is_none() && listed.get("signedHostData").is_none());

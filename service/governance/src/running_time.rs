@@ -48,7 +48,7 @@ mod tests {
     use crate::{OPEN_PROPOSALS, proposals::WAITS, wait_counters::begin};
 
     #[test]
-    fn only_what_waits_is_counted() {
+    fn running_time_counts_only_for_pending_waits() {
         let mut tx = Tx::new(State::default());
         let wait =
             |ended_by: Option<&str>| json!({"members": ["m"], "since": 5, "until": 5 + 7300, "endedBy": ended_by});

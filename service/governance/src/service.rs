@@ -309,7 +309,7 @@ mod tests {
     use crate::testing::{Consortium, body};
 
     #[test]
-    fn service_info_matches_the_reference() {
+    fn service_info_matches_azure_cgs() {
         let consortium = Consortium::accepted(3);
         let info = body(&info(&mut consortium.tx(), &|_| None).unwrap());
         let names: Vec<&str> = info.as_object().unwrap().keys().map(String::as_str).collect();
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn the_constitution_is_read_back_exactly() {
+    fn constitution_is_returned_verbatim() {
         let consortium = Consortium::accepted(1);
         let read = constitution(&mut consortium.tx()).unwrap();
         assert_eq!(read.body, Body::JavaScript(crate::testing::CONSTITUTION.into()));
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn d02_the_application_endpoints_are_empty() {
+    fn d02_javascript_app_endpoints_are_empty() {
         assert_eq!(
             body(&javascript_app(&Query::parse("case=original")).unwrap()),
             json!({"endpoints": {}})
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn transaction_status_is_shown() {
+    fn transaction_status_is_reported() {
         let known = |id: TxId| if id == TxId::new(2, 5) { "Committed" } else { "Unknown" };
         assert_eq!(
             body(&transaction("2.5", &known).unwrap()),

@@ -118,13 +118,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_are_sorted_bytewise_at_every_depth() {
+    fn object_keys_are_sorted_bytewise_at_every_depth() {
         let value = json!({"b": [{"z": 1, "Z": 2}], "a": {"é": "世", "e": 1.0}});
         assert_eq!(sorted_text(&value), r#"{"a":{"e":1.0,"é":"世"},"b":[{"Z":2,"z":1}]}"#);
     }
 
     #[test]
-    fn an_id_is_64_hex_digits() {
+    fn id_must_be_64_hex_digits() {
         assert_eq!(check("member", &"aF".repeat(32)), Ok(()));
         let error = check("member", "abc").unwrap_err();
         assert_eq!(error.message, "'abc' is not a valid hex-encoded member ID");

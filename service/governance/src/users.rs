@@ -74,7 +74,7 @@ mod tests {
     use crate::testing::{Consortium, body};
 
     #[test]
-    fn users_are_shown_with_their_record() {
+    fn user_response_includes_user_data() {
         let mut tx = Consortium::accepted(1).tx();
         let id = "ab".repeat(32);
         tx.put(tables::USERS_CERTS, id.clone(), "PEM");

@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn both_sides_agree_on_the_highest_common_version() {
+    async fn greeting_negotiates_highest_common_version() {
         let service = service("aa", "2.1");
         assert_eq!(
             greet((service.clone(), 1..=3), (service.clone(), 2..=7)).await,
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nodes_of_another_service_are_refused() {
+    async fn greeting_rejects_node_of_another_service() {
         let refused = greet((service("aa", "2.1"), VERSIONS), (service("bb", "2.1"), VERSIONS)).await;
         assert_eq!(
             refused,
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn malformed_greetings_are_refused() {
+    async fn malformed_greetings_are_rejected() {
         for (bytes, expected) in [
             (&b"\xff\xff"[..], "the peer's handshake message is too long"),
             (b"\x00\x02{}", "the peer's handshake message is malformed"),

@@ -148,7 +148,7 @@ async fn pair() -> (Node, Node, String, watch::Sender<bool>, JoinHandle<()>) {
 }
 
 #[tokio::test]
-async fn a_call_names_the_calling_node_and_returns_the_answer() {
+async fn call_identifies_caller_and_returns_response() {
     let (one, two, _, _stop, _serving) = pair().await;
     let answer = one.call(&two, "echo", "hello").await.unwrap();
     assert_eq!(answer, format!("{}hello", one.id));
@@ -159,7 +159,7 @@ async fn a_call_names_the_calling_node_and_returns_the_answer() {
 }
 
 #[tokio::test]
-async fn a_node_that_has_moved_is_found_where_it_proves_its_key() {
+async fn moved_node_is_found_at_address_with_its_key() {
     let (one, two, address, _stop, _serving) = pair().await;
     let other = Node::new();
     let (taken, _other_stop, _other_serving) = other.serve("127.0.0.1:0").await;
@@ -192,7 +192,7 @@ async fn concurrent_calls_share_one_connection() {
 }
 
 #[tokio::test]
-async fn nodes_that_are_not_trusted_are_refused_in_the_handshake() {
+async fn handshake_rejects_untrusted_nodes() {
     let (one, two, address, _stop, _serving) = pair().await;
     let stranger = Node::new();
     stranger.finds(&two, &address);
@@ -216,7 +216,7 @@ async fn nodes_that_are_not_trusted_are_refused_in_the_handshake() {
 }
 
 #[tokio::test]
-async fn a_node_with_another_key_is_not_called() {
+async fn node_with_unexpected_key_is_not_called() {
     let (one, two, address, _stop, _serving) = pair().await;
     let expected = Node::new();
     one.finds(&expected, &address);
@@ -229,7 +229,7 @@ async fn a_node_with_another_key_is_not_called() {
 }
 
 #[tokio::test]
-async fn a_retired_node_loses_its_access_on_an_open_connection() {
+async fn retired_node_loses_access_on_open_connection() {
     let (one, two, _, _stop, _serving) = pair().await;
     one.call(&two, "echo", "hello").await.unwrap();
     two.known.admitted.lock().unwrap().clear();
@@ -246,7 +246,7 @@ async fn a_retired_node_loses_its_access_on_an_open_connection() {
 }
 
 #[tokio::test]
-async fn calls_over_a_limit_are_refused_and_change_nothing() {
+async fn calls_over_limit_are_rejected_without_effect() {
     let (one, two, _, _stop, _serving) = pair().await;
     for (kind, body, expected) in [
         ("other", vec![1], "unknown call type: other"),
@@ -285,7 +285,7 @@ async fn calls_over_a_limit_are_refused_and_change_nothing() {
 }
 
 #[tokio::test]
-async fn a_call_without_an_answer_may_have_been_carried_out() {
+async fn unanswered_call_is_not_reported_as_undelivered() {
     let (one, two, _, stop, serving) = pair().await;
     one.call(&two, "echo", "").await.unwrap();
     let error = one
@@ -310,7 +310,7 @@ async fn a_call_without_an_answer_may_have_been_carried_out() {
 }
 
 #[tokio::test]
-async fn a_node_that_comes_back_is_reached_again() {
+async fn restarted_node_is_reached_again() {
     let (one, two, address, stop, serving) = pair().await;
     one.call(&two, "echo", "hello").await.unwrap();
     stop.send_replace(true);
@@ -325,7 +325,7 @@ async fn a_node_that_comes_back_is_reached_again() {
 }
 
 #[tokio::test]
-async fn an_outsider_gets_no_answer_and_takes_no_place_of_others() {
+async fn non_tls_client_gets_no_response_and_holds_no_slot() {
     let (one, two, address, _stop, _serving) = pair().await;
     let mut idle = Vec::new();
     for _ in 0..HANDSHAKES.slots_per_caller {

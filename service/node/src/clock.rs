@@ -94,7 +94,7 @@ mod tests {
     const YEAR: i64 = 365 * 86_400;
 
     #[test]
-    fn a_clock_is_corrected_by_the_majority() {
+    fn clock_is_corrected_to_majority_time() {
         for (own, others, nodes, expected) in [
             (NOW, vec![], 1, Some(0)),
             (NOW + YEAR, vec![NOW, NOW + 2], 3, Some(2 - YEAR)),

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn readiness_reaches_sockets_with_and_without_a_path() {
+    fn notification_reaches_path_and_abstract_sockets() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("notify");
         let name = format!("cgs-readiness-{}", std::process::id());

@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_and_zeroed_parts_are_what_a_crash_leaves() {
+    fn open_chunk_may_be_truncated_or_zeroed() {
         let whole = file(0);
         for length in 0..=whole.len() {
             assert_eq!(seqno(&whole[..length], false), None);

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn the_level_rises_once_all_trusted_nodes_support_it() {
+    fn format_level_rises_once_all_trusted_nodes_support_it() {
         let next = r#"{"status":"Trusted","format_level":2}"#;
         let old = r#"{"status":"Trusted"}"#;
         let retired = r#"{"status":"Retired"}"#;

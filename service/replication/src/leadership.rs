@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_abandoned_round_confirms_nothing() {
+    async fn cancelled_round_does_not_confirm_leadership() {
         let check = LeadershipCheck::default();
         let hangs = check.join(std::future::pending);
         assert!(tokio::time::timeout(Duration::from_secs(1), hangs).await.is_err());

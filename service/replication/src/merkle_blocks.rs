@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn proofs_lead_to_the_root_of_any_size() {
+    fn proofs_verify_for_any_tree_size() {
         let mut tree = Tree::new();
         (1..3 * BLOCK + 7).for_each(|seqno| tree.append(crypto::sha256(&seqno.to_le_bytes())));
         let leaves =

@@ -292,7 +292,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_round_trips() {
+    fn message_round_trips() {
         let head = NodeRequest {
             from: u64::MAX,
             leads: Some(7),

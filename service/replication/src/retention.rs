@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_keeps_entries_for_late_members_up_to_a_size() {
+    fn leader_retains_entries_for_lagging_members_up_to_limit() {
         let alone = metrics(ServerState::Leader, &[]);
         assert!(!is_needed(&alone, at(9), 1, 100));
         let group = metrics(ServerState::Leader, &[(2, 9), (3, 8)]);
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn other_members_keep_less() {
+    fn followers_retain_less_than_leader() {
         let group = metrics(ServerState::Follower, &[(2, 9), (3, 9)]);
         assert!(is_needed(&group, at(9), 10, 160) && !is_needed(&group, at(9), 11, 160));
     }

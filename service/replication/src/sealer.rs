@@ -360,7 +360,7 @@ pub(crate) mod tests {
     use super::*;
 
     #[test]
-    fn a_batch_round_trips() {
+    fn batch_round_trips() {
         let mut bytes = BatchContent::start(TxId::new(2, 7), 3);
         bytes.extend_from_slice(b"abc");
         let read = BatchContent::read(&Batch(bytes.freeze())).unwrap();

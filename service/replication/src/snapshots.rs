@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn d34_the_ledger_must_have_grown_by_the_size_of_the_last_snapshot() {
+    fn d34_ledger_must_grow_by_size_of_last_snapshot() {
         let mut schedule = schedule(500);
         schedule.record_batch(499);
         assert!(
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn the_evidence_of_a_snapshot_does_not_trigger_another_one() {
+    fn snapshot_evidence_does_not_trigger_another_snapshot() {
         let schedule = SnapshotSchedule::new(Arc::new(SnapshotQueue::new(SnapshotStatus::default())), 1, 0, 0);
         assert!(schedule.is_due(2, false, false) && !schedule.is_due(2, false, true));
     }

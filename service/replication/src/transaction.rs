@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn governance_transactions_have_slots_of_their_own() {
+    fn governance_transactions_have_reserved_slots() {
         let limits = PendingLimits::new();
         let mut permits: Vec<Permit> = (0..PENDING.slots)
             .map(|_| limits.admit(&transaction(10)).unwrap())
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_bounded_and_the_largest_transaction_fits() {
+    fn queue_bytes_are_bounded_and_largest_transaction_fits() {
         let limits = PendingLimits::new();
         let largest = transaction(16 << 20);
         let mut permits = Vec::new();

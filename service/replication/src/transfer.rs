@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_end_with_their_signature_in_pieces_of_any_size() {
+    fn batches_end_at_signature_for_any_part_size() {
         let entries = [
             entry(1, "public:a"),
             entry(2, tables::SIGNATURES),

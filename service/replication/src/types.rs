@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_batch_round_trips_through_json() {
+    fn batch_round_trips_through_json() {
         let batch = Batch(Bytes::from_static(&[0, 1, 255]));
         let json = serde_json::to_string(&batch).unwrap();
         assert_eq!(json, "[0,1,255]");
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn the_debug_output_of_a_batch_omits_its_content() {
+    fn batch_debug_output_omits_contents() {
         let batch = Batch(Bytes::from_static(b"private"));
         assert_eq!(format!("{batch:?}"), "Batch(7 bytes)");
         assert_eq!(batch.to_string(), "batch of 7 bytes");

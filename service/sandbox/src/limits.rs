@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn processes_are_replaced_before_they_reach_their_cpu_limit() {
+    fn hosts_are_replaced_before_reaching_cpu_limit() {
         let last_call = RuntimeLimits::MOST.time();
         assert!((CPU_BEFORE_REPLACEMENT + last_call).as_secs() < CPU_SECONDS);
     }

@@ -178,7 +178,7 @@ mod tests {
         }
 
         #[test]
-        fn a_truncated_frame_is_an_unexpected_eof(cut in 0_usize..10) {
+        fn truncated_frame_is_unexpected_eof(cut in 0_usize..10) {
             let mut pipe = Vec::new();
             send(&mut pipe, &FromHost::Hello { protocol: 1 }).unwrap();
             pipe.truncate(cut);
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn an_oversized_frame_is_refused_before_it_is_read() {
+    fn oversized_frame_is_rejected_before_reading() {
         let error = receive::<FromHost>(&mut [0xff; 8].as_slice()).err().unwrap();
         assert_eq!(
             error.to_string(),

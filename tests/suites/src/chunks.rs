@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_the_ledger_of_a_genuine_service() {
+    fn reads_genuine_ccf_ledger() {
         let entries = genuine("cose_flipflop_service");
         assert_eq!(entries.len(), 46);
         assert_eq!(entries[16].id(), "2.17");
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_a_chunk_that_ends_in_an_entry() {
+    fn rejects_chunk_truncated_mid_entry() {
         let entry = genuine("cose_flipflop_service").remove(0);
         let mut chunk = vec![0; 8];
         chunk.extend(&entry.bytes);

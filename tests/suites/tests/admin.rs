@@ -152,7 +152,7 @@ async fn after_the_first_snapshot(admin: &str) -> Result<Page> {
 }
 
 #[tokio::test]
-async fn metrics_count_the_events_that_occurred() -> Result<()> {
+async fn metrics_count_observed_events() -> Result<()> {
     let (mut node, consortium, admin) = start("figures").await?;
     let before = after_the_first_snapshot(&admin).await?;
     let member = node.api(Some(consortium.first()))?;
@@ -212,7 +212,7 @@ async fn certificates(node: &Node) -> Result<[(&'static str, Certificate); 2]> {
 }
 
 #[tokio::test]
-async fn the_admin_listener_serves_only_metrics_and_health() -> Result<()> {
+async fn admin_listener_serves_only_metrics_and_health() -> Result<()> {
     let (_node, _, admin) = start("listener").await?;
     let client = Client::new();
     let status = async |method: Method, path: &str| -> Result<u16> {
@@ -244,7 +244,7 @@ async fn the_admin_listener_serves_only_metrics_and_health() -> Result<()> {
 }
 
 #[tokio::test]
-async fn connections_of_the_operator_are_bounded() -> Result<()> {
+async fn admin_listener_limits_connections() -> Result<()> {
     let (_node, _, admin) = start("bounded").await?;
     let mut idle = Vec::new();
     for _ in 0..8 {
@@ -300,7 +300,7 @@ fn actions(node_id: &str) -> [Value; 2] {
 }
 
 #[tokio::test]
-async fn d38_renewed_certificates_are_served_immediately_and_after_a_restart() -> Result<()> {
+async fn d38_renewed_certificates_are_served_immediately_and_after_restart() -> Result<()> {
     let (mut node, consortium, admin) = start("renew").await?;
     let api = node.api(None)?;
     let old = certificates(&node).await?;
@@ -344,7 +344,7 @@ async fn d38_renewed_certificates_are_served_immediately_and_after_a_restart() -
 
 /// The stop notice lets a load balancer drain a node before the node stops.
 #[tokio::test]
-async fn a_stop_can_be_announced_before_it_comes() -> Result<()> {
+async fn first_sigterm_can_act_as_stop_notice() -> Result<()> {
     let directory = scratch("notice")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let mut node = Node::prepare(&directory.join("node"), keys.path(), Settings::on_free_port()?)?;
@@ -370,7 +370,7 @@ async fn a_stop_can_be_announced_before_it_comes() -> Result<()> {
 
 /// With no nodes left, the service could neither continue nor vote to add a node.
 #[tokio::test]
-async fn the_only_node_cannot_be_removed() -> Result<()> {
+async fn last_node_cannot_be_removed() -> Result<()> {
     let (mut node, consortium, _) = start("removed").await?;
     let api = node.api(None)?;
     let id = api.get("/node/network").await?.json()?["primary_id"]
@@ -404,7 +404,7 @@ async fn the_only_node_cannot_be_removed() -> Result<()> {
 /// Runs `tests/alarms`, which loads the alert rules into Prometheus and has it monitor real nodes.
 #[test]
 #[ignore = "needs Prometheus"]
-fn each_outage_fires_its_alarm_and_no_other() -> Result<()> {
+fn each_outage_fires_only_its_own_alert() -> Result<()> {
     let mut command = Command::new(python());
     command
         .args(["-m", "pytest", "-q", "--tb=short", "-rs", "-p", "no:cacheprovider"])

@@ -98,7 +98,7 @@ async fn until(what: &str, mut is_done: impl FnMut() -> Result<bool>) -> Result<
 }
 
 #[tokio::test]
-async fn an_uploaded_identity_survives_a_restart_and_is_stored_encrypted() -> Result<()> {
+async fn uploaded_identity_survives_restart_and_is_stored_encrypted() -> Result<()> {
     let stage = Stage::set("agent-identity").await?;
     let memory = stage.directory.join("memory");
     std::fs::create_dir(&memory)?;
@@ -163,7 +163,7 @@ async fn an_uploaded_identity_survives_a_restart_and_is_stored_encrypted() -> Re
 }
 
 #[tokio::test]
-async fn invalid_settings_are_refused_and_change_nothing() -> Result<()> {
+async fn invalid_settings_are_rejected_and_change_nothing() -> Result<()> {
     let stage = Stage::set("agent-settings").await?;
     let agent = stage.agent_of_member(&[])?;
     let shown = agent.ask("GET", "/show", None)?.json()?;
@@ -237,7 +237,7 @@ async fn invalid_settings_are_refused_and_change_nothing() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_user_has_the_tokens_of_a_local_provider() -> Result<()> {
+async fn user_agent_gets_tokens_from_local_provider() -> Result<()> {
     let stage = Stage::set("agent-user").await?;
     let claims = URL_SAFE_NO_PAD.encode(json!({"oid": "u1", "tid": "t1", "nonce": "n"}).to_string());
     let token = format!("e30.{claims}.c2ln");
@@ -268,7 +268,7 @@ async fn a_user_has_the_tokens_of_a_local_provider() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_microsoft_sign_in_is_renewed_as_by_cgs_client() -> Result<()> {
+async fn microsoft_token_is_refreshed_like_cgs_client() -> Result<()> {
     let stage = Stage::set("agent-microsoft").await?;
     let token = |exp: u64| {
         format!(
@@ -315,7 +315,7 @@ async fn a_microsoft_sign_in_is_renewed_as_by_cgs_client() -> Result<()> {
 }
 
 #[tokio::test]
-async fn requests_of_web_pages_and_without_a_required_token_are_refused() -> Result<()> {
+async fn rejects_cross_site_requests_and_missing_required_token() -> Result<()> {
     let stage = Stage::set("agent-guards").await?;
     let agent = stage.agent_of_member(&[])?;
     let proposals = || agent.ask("GET", "/proposals", None)?.expect_status(200)?.json();
@@ -382,7 +382,7 @@ async fn requests_of_web_pages_and_without_a_required_token_are_refused() -> Res
 }
 
 #[tokio::test]
-async fn headers_choose_another_service() -> Result<()> {
+async fn request_headers_select_another_service() -> Result<()> {
     let stage = Stage::set("agent-services").await?;
     let keys = KeyFolder::generate(&stage.directory.join("other-keys"))?;
     let mut other = Node::prepare(&stage.directory.join("other"), keys.path(), Settings::on_free_port()?)?;
@@ -441,7 +441,7 @@ async fn headers_choose_another_service() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_service_certificate_is_discovered() -> Result<()> {
+async fn agent_discovers_service_certificate() -> Result<()> {
     let stage = Stage::set("agent-discovery").await?;
     let certificate = std::fs::read_to_string(stage.node.service_certificate())?;
     let payload =
@@ -494,7 +494,7 @@ async fn the_service_certificate_is_discovered() -> Result<()> {
 }
 
 #[tokio::test]
-async fn an_agent_speaks_for_a_profile() -> Result<()> {
+async fn agent_uses_identity_from_profile() -> Result<()> {
     let stage = Stage::set("agent-profile").await?;
     let member: &Member = stage.consortium.first();
     let profiles = stage.directory.join("agent/profiles");

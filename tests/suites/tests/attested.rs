@@ -38,7 +38,7 @@ fn verify(node: &Node, profile: &str) -> Result<(i32, Value)> {
 }
 
 #[tokio::test]
-async fn members_see_evidence_before_they_send_anything() -> Result<()> {
+async fn members_verify_evidence_before_sending_requests() -> Result<()> {
     let (node, keys) = open("attested", true).await?;
     log_in(&node, &keys, "promised", &["--expect-host-data", HOST_DATA])?.succeeded("cgs login")?;
     let (code, assessment) = verify(&node, "promised")?;
@@ -70,7 +70,7 @@ async fn members_see_evidence_before_they_send_anything() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_node_without_required_evidence_receives_no_request() -> Result<()> {
+async fn login_rejects_node_without_required_evidence() -> Result<()> {
     let (node, keys) = open("unattested", false).await?;
     let refused = log_in(&node, &keys, "promised", &["--expect-host-data", HOST_DATA])?;
     assert!(
@@ -82,7 +82,7 @@ async fn a_node_without_required_evidence_receives_no_request() -> Result<()> {
 
 /// A TEE node records its evidence in the ledger, and refuses to restart from its disk (D31).
 #[tokio::test]
-async fn d31_a_protected_node_is_recorded_and_refuses_to_resume() -> Result<()> {
+async fn d31_tee_node_records_evidence_and_refuses_to_resume() -> Result<()> {
     let (mut node, _keys) = open("attested-resume", true).await?;
     let api = node.api(None)?;
     let own = api.get("/node/quotes/self").await?.expect_status(200)?.json()?;

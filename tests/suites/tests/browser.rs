@@ -8,7 +8,7 @@ use suites::{Result, python, repository, run};
 /// takes longer than most scripts do.
 #[test]
 #[ignore = "needs Chromium, oidc-provider"]
-fn members_work_on_their_pages() -> Result<()> {
+fn web_ui_passes_browser_tests() -> Result<()> {
     let mut command = Command::new(python());
     command.args([
         "-m",

@@ -14,7 +14,7 @@ fn cgs(arguments: &[&str]) -> Result<Finished> {
 
 /// Runs `cgs demo`, the first command in the README, and verifies the resulting files with external tools.
 #[test]
-fn the_demo_runs_to_its_end() -> Result<()> {
+fn demo_runs_to_completion() -> Result<()> {
     let directory = scratch("demo")?;
     let started = Instant::now();
     let place = directory.display().to_string();
@@ -55,7 +55,7 @@ fn the_demo_runs_to_its_end() -> Result<()> {
 }
 
 #[test]
-fn a_genuine_ledger_verifies_and_a_changed_one_is_explained() -> Result<()> {
+fn ledger_verify_accepts_genuine_ledger_and_explains_tampering() -> Result<()> {
     let genuine = repository().join("tests/data/ccf-ledgers/cose_flipflop_service/ledger");
     verify(&genuine)?.succeeded("cgs ledger verify")?;
     let changed = scratch("changed-ledger")?;

@@ -18,7 +18,7 @@ struct Score {
 }
 
 #[tokio::test]
-async fn responses_match_the_reference() -> Result<()> {
+async fn responses_match_azure_cgs() -> Result<()> {
     let directory = scratch("conformance")?;
     let kit = repository().join("tests/conformance");
     let keys = directory.join("keys");

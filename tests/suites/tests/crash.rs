@@ -36,7 +36,7 @@ struct Known {
 type Book = BTreeMap<String, Known>;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn d40_every_answered_write_survives_sigkill() -> Result<()> {
+async fn d40_acknowledged_writes_survive_sigkill() -> Result<()> {
     let mut dice = Dice::roll()?;
     let directory = scratch("crash")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
@@ -92,7 +92,7 @@ async fn d40_every_answered_write_survives_sigkill() -> Result<()> {
 /// The members send their requests one at a time. The node is killed after each acknowledged request, and sometimes
 /// during a request.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_kill_before_opening_loses_no_acknowledged_request() -> Result<()> {
+async fn kill_before_opening_loses_no_acknowledged_request() -> Result<()> {
     let mut dice = Dice::roll()?;
     let directory = scratch("crash-before-open")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;

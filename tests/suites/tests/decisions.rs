@@ -19,7 +19,7 @@ async fn start(name: &str) -> Result<(Node, Consortium)> {
 
 /// An invited member can read before it accepts the invitation, but can only write afterwards.
 #[tokio::test]
-async fn d17_an_accepted_member_reads_and_does_not_write() -> Result<()> {
+async fn d17_accepted_member_can_read_but_not_write() -> Result<()> {
     let (node, consortium) = start("d17").await?;
     let api = node.api(None)?;
     for member in &consortium.members[..2] {
@@ -45,7 +45,7 @@ async fn d17_an_accepted_member_reads_and_does_not_write() -> Result<()> {
 
 /// Committed historical data is returned on the first request, without a retry.
 #[tokio::test]
-async fn d22_history_needs_no_second_request() -> Result<()> {
+async fn d22_historical_query_succeeds_on_first_request() -> Result<()> {
     let (node, consortium) = start("d22").await?;
     consortium.bring_to_life(&node).await?;
     let contract = json!({"contractId": "c", "contract": {"data": "x"}});
@@ -111,7 +111,7 @@ async fn d29_clients_read_policies_set_by_older_sidecars() -> Result<()> {
 /// Files that are not part of CCF's format are stored in a separate state directory that only its owner can read. The
 /// ledger directory contains only ledger chunks.
 #[tokio::test]
-async fn d35_the_state_directory_is_for_its_owner_only() -> Result<()> {
+async fn d35_state_directory_is_owner_only() -> Result<()> {
     let (node, consortium) = start("d35").await?;
     consortium.bring_to_life(&node).await?;
     let state = node.directory().join("ledger.state");

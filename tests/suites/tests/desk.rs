@@ -226,7 +226,7 @@ fn second_signature(hook: &Near) -> Result<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_people_sign_for_their_company() -> Result<()> {
+async fn two_users_sign_for_their_company_by_dual_approval() -> Result<()> {
     let (directory, node, consortium) = open_service("desk").await?;
     let company = Company::start(&[("lea", &["legal"]), ("lou", &["legal"]), ("eve", &["engineering"])]).await;
     let hook = Near::answering(&json!({})).await?;

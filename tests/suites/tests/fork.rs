@@ -18,7 +18,7 @@ const ROLLED_BACK: i32 = 11;
 /// Two copies of a node use the same IVs (same view and sequence numbers), so their ledger secrets must differ. The
 /// test recovers the secrets from the recovery shares in each ledger, and confirms them by decrypting every entry.
 #[tokio::test]
-async fn two_copies_never_encrypt_two_entries_alike() -> Result<()> {
+async fn forked_copies_never_reuse_key_and_iv() -> Result<()> {
     let directory = scratch("fork")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let consortium = Consortium::of(&keys)?;
@@ -105,7 +105,7 @@ fn earlier(directory: &Path, today: &Node) -> Result<Node> {
 /// The stale copy has run long enough to reach the transaction IDs that the member saw, and it has the same address and
 /// certificate. Only the pinned receipt in the member's profile distinguishes it from the real service.
 #[tokio::test]
-async fn d31_the_command_line_refuses_a_rewound_service() -> Result<()> {
+async fn d31_cli_rejects_rolled_back_service() -> Result<()> {
     let (directory, mut today, consortium) = copied("rewind").await?;
     let profiles = directory.join("profiles");
     let seen = cgs(&profiles, &["contract", "list", "--output", "json"])?.succeeded("cgs contract list")?;
@@ -145,7 +145,7 @@ async fn d31_the_command_line_refuses_a_rewound_service() -> Result<()> {
 
 /// The stale copy's ledger ends before the last transaction that the member saw.
 #[tokio::test]
-async fn d31_a_truncated_copy_is_rejected() -> Result<()> {
+async fn d31_cli_rejects_truncated_copy() -> Result<()> {
     let (directory, mut today, _) = copied("behind").await?;
     let profiles = directory.join("profiles");
     cgs(&profiles, &["contract", "list"])?.succeeded("cgs contract list")?;
@@ -159,7 +159,7 @@ async fn d31_a_truncated_copy_is_rejected() -> Result<()> {
 
 /// Two node processes sharing one directory would fork the service.
 #[tokio::test]
-async fn a_directory_has_one_process() -> Result<()> {
+async fn node_directory_is_locked_against_second_process() -> Result<()> {
     let directory = scratch("locked")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let place = directory.join("node");
@@ -179,7 +179,7 @@ async fn a_directory_has_one_process() -> Result<()> {
 /// A ledger whose keys are missing must never be overwritten. A new service in its place would look like the old
 /// service with its data gone.
 #[tokio::test]
-async fn d35_a_ledger_without_its_state_is_refused() -> Result<()> {
+async fn d35_startup_rejects_ledger_without_state_directory() -> Result<()> {
     let directory = scratch("without-state")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let mut node = Node::prepare(&directory.join("node"), keys.path(), Settings::on_free_port()?)?;
@@ -200,7 +200,7 @@ async fn d35_a_ledger_without_its_state_is_refused() -> Result<()> {
 /// No file of a node, including its log, contains a ledger secret in any common encoding. (On the `virtual` platform,
 /// the sealing key is stored alongside these files, as documented.)
 #[tokio::test]
-async fn no_ledger_secret_lies_in_the_clear() -> Result<()> {
+async fn ledger_secrets_are_never_stored_in_plaintext() -> Result<()> {
     let directory = scratch("secrets")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let consortium = Consortium::of(&keys)?;

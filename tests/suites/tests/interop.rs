@@ -31,7 +31,7 @@ fn with_each_ccf(name: &str, arguments: &[&Path]) -> Result<Vec<String>> {
 }
 
 #[tokio::test]
-async fn ccf_cose_sign1_and_curl_open_the_service() -> Result<()> {
+async fn ccf_cose_sign1_and_curl_open_service() -> Result<()> {
     let (node, keys) = fresh("interop-governance").await?;
     let programs = python().parent().map(Path::to_path_buf).unwrap_or_default();
     let mut command = Command::new(script("governance.sh"));
@@ -198,7 +198,7 @@ fn judged(ledger: &Path) -> Result<(String, u64)> {
 /// Uses ledgers from real CCF services. One of the services was recovered, has expired, and has entries of deprecated
 /// types.
 #[test]
-fn python_and_cgs_agree_on_ledgers_of_ccf() -> Result<()> {
+fn python_and_cgs_agree_on_ccf_ledgers() -> Result<()> {
     let ledgers = repository().join("tests/data/ccf-ledgers");
     for service in ["expired_service", "cose_flipflop_service"] {
         let ledger = ledgers.join(service).join("ledger");
@@ -217,7 +217,7 @@ fn python_and_cgs_agree_on_ledgers_of_ccf() -> Result<()> {
 
 /// CCF's Python package and cgs both reject a ledger in which one byte of a transaction was modified.
 #[test]
-fn python_and_cgs_refuse_a_changed_ledger_of_ccf() -> Result<()> {
+fn python_and_cgs_reject_modified_ccf_ledger() -> Result<()> {
     let directory = scratch("interop-changed")?;
     let file = "ledger_15-46.committed";
     let genuine = repository().join("tests/data/ccf-ledgers/cose_flipflop_service/ledger");
@@ -245,7 +245,7 @@ fn python_and_cgs_refuse_a_changed_ledger_of_ccf() -> Result<()> {
 }
 
 #[tokio::test]
-async fn curl_speaks_both_versions_of_http() -> Result<()> {
+async fn curl_connects_with_http1_and_http2() -> Result<()> {
     let (node, keys) = fresh("interop-curl").await?;
     let consortium = Consortium::of(&keys)?;
     consortium.bring_to_life(&node).await?;
@@ -306,7 +306,7 @@ fn curl_may_fail(node: &Node, member: Option<&Consortium>, options: &[&str], pat
 }
 
 #[tokio::test]
-async fn openssl_shakes_hands_with_and_without_certificate() -> Result<()> {
+async fn openssl_handshake_succeeds_with_and_without_client_certificate() -> Result<()> {
     let (node, keys) = fresh("interop-openssl").await?;
     let consortium = Consortium::of(&keys)?;
     let address = format!("127.0.0.1:{}", node.port());

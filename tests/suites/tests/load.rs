@@ -45,7 +45,7 @@ fn contract_proposal(id: &str) -> Value {
 /// A proposal ID is derived from the previous Merkle root, so every concurrent write conflicts with creating a
 /// proposal.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_proposal_is_created_in_time_under_load() -> Result<()> {
+async fn proposal_is_created_in_time_under_load() -> Result<()> {
     let (node, consortium) = open("load").await?;
     let stop = Arc::new(AtomicBool::new(false));
     let done = Arc::new(AtomicU64::new(0));
@@ -105,7 +105,7 @@ async fn read_until(api: Api, stop: Arc<AtomicBool>, done: Arc<AtomicU64>) -> Re
 
 /// One member sends many hostile ballots concurrently. Reads and other members' votes must not be blocked.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn hostile_ballots_do_not_hold_up_anybody_else() -> Result<()> {
+async fn hostile_ballots_do_not_block_other_members() -> Result<()> {
     let (node, consortium) = open("hostile-ballots").await?;
     let api = node.api(None)?;
     let calm = create(&consortium, &api, "calm").await?;
@@ -147,7 +147,7 @@ async fn hostile_ballots_do_not_hold_up_anybody_else() -> Result<()> {
 
 /// Each kind of hostile ballot is stored and counted as failed, and the resolved proposal reports the failure (D41).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn d41_a_ballot_that_hits_a_limit_counts_as_failed() -> Result<()> {
+async fn d41_ballot_exceeding_limit_counts_as_failed() -> Result<()> {
     let (node, consortium) = open("limits").await?;
     let api = node.api(None)?;
     for (about, body) in HOSTILE {
@@ -181,7 +181,7 @@ async fn d41_a_ballot_that_hits_a_limit_counts_as_failed() -> Result<()> {
 
 /// If members accept a constitution whose `validate` never ends, proposals fail with a clear error, and reads continue.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_constitution_that_hits_a_limit_gets_a_clear_error() -> Result<()> {
+async fn constitution_exceeding_limit_returns_clear_error() -> Result<()> {
     let (node, consortium) = open("hostile-constitution").await?;
     let api = node.api(None)?;
     let text = "export function validate (input) { while (true) {} }

@@ -21,7 +21,7 @@ fn list(answer: &Value) -> Result<Vec<Value>> {
 /// The change list for each kind of record includes the node's timestamps. This also holds after a restart, when the
 /// index is rebuilt from the ledger files.
 #[tokio::test]
-async fn records_of_every_kind_have_dates_and_authors() -> Result<()> {
+async fn all_record_kinds_have_timestamps_and_authors() -> Result<()> {
     let began = now()?;
     let mut world = World::start("history-changes").await?;
     let first = world.consortium.first().id.clone();
@@ -128,7 +128,7 @@ impl Stage {
 }
 
 #[tokio::test]
-async fn a_vote_has_a_reason_that_all_can_read() -> Result<()> {
+async fn vote_reason_is_visible_to_other_members() -> Result<()> {
     let stage = Stage::set("history-reason").await?;
     stage.draft("trial", &[])?;
     stage.run("birch", &["proposal", "show"])?;
@@ -183,7 +183,7 @@ async fn a_vote_has_a_reason_that_all_can_read() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_reason_is_refused_for_a_sealed_text() -> Result<()> {
+async fn vote_reason_is_rejected_for_sealed_contract() -> Result<()> {
     let stage = Stage::set("history-sealed").await?;
     let parties = [0, 1].map(|at| stage.consortium.members[at].id.as_str());
     stage.draft(
@@ -202,7 +202,7 @@ async fn a_reason_is_refused_for_a_sealed_text() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_proposal_is_found_without_its_id() -> Result<()> {
+async fn proposal_can_be_selected_without_its_id() -> Result<()> {
     let stage = Stage::set("history-names").await?;
     let none = stage.ask("birch", &["proposal", "vote", "--accept"])?;
     assert!(

@@ -36,7 +36,7 @@ impl World {
 }
 
 #[tokio::test]
-async fn a_node_serves_on_after_the_reader_of_its_log_has_gone() -> Result<()> {
+async fn node_keeps_serving_after_log_reader_exits() -> Result<()> {
     let World { keys, mut node, .. } = World::new("machine-gone", Settings::on_free_port()?)?;
     node.spawn_with(Stdio::null(), Stdio::piped())?;
     node.wait_until_answering().await?;
@@ -51,7 +51,7 @@ async fn a_node_serves_on_after_the_reader_of_its_log_has_gone() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_node_serves_on_while_the_reader_of_its_log_stands_still() -> Result<()> {
+async fn node_keeps_serving_while_log_reader_stalls() -> Result<()> {
     let settings = Settings {
         log: Some("trace".into()),
         ..Settings::on_free_port()?
@@ -77,7 +77,7 @@ async fn a_node_serves_on_while_the_reader_of_its_log_stands_still() -> Result<(
 }
 
 #[tokio::test]
-async fn a_node_starts_and_stops_while_the_disk_of_its_log_is_full() -> Result<()> {
+async fn node_starts_and_stops_with_full_log_disk() -> Result<()> {
     let World { keys, mut node, .. } = World::new("machine-full", Settings::on_free_port()?)?;
     let full = OpenOptions::new().write(true).open("/dev/full")?;
     node.spawn_with(full.try_clone()?, full)?;
@@ -87,7 +87,7 @@ async fn a_node_starts_and_stops_while_the_disk_of_its_log_is_full() -> Result<(
 }
 
 #[test]
-fn errors_have_their_exit_code_without_a_reader() -> Result<()> {
+fn exit_code_is_preserved_when_stderr_is_unwritable() -> Result<()> {
     for log in ["/dev/full", "/dev/null"] {
         let log = OpenOptions::new().write(true).open(log)?;
         let ended = Command::new(node_binary())
@@ -102,7 +102,7 @@ fn errors_have_their_exit_code_without_a_reader() -> Result<()> {
 /// Simulates an operator having started the node manually as root once.
 #[tokio::test]
 #[ignore = "needs root, a world-readable target directory"]
-async fn a_start_names_the_owner_of_files_that_it_cannot_read() -> Result<()> {
+async fn startup_reports_owner_of_unreadable_files() -> Result<()> {
     const USER: u32 = 65534;
     let World { mut node, .. } = World::new("machine-owner", Settings::on_free_port()?)?;
     node.start().await?;
@@ -126,7 +126,7 @@ async fn a_start_names_the_owner_of_files_that_it_cannot_read() -> Result<()> {
 }
 
 #[tokio::test]
-async fn an_agent_serves_on_after_a_hangup_and_without_a_reader() -> Result<()> {
+async fn agent_keeps_serving_after_sighup_and_without_log_reader() -> Result<()> {
     let directory = scratch("machine-agent")?;
     let port = suites::reserve_port()?;
     let agent = Command::new(cgs_binary())
@@ -157,7 +157,7 @@ async fn an_agent_serves_on_after_a_hangup_and_without_a_reader() -> Result<()> 
 
 /// The node's join target does not respond, for example because the target node was replaced.
 #[tokio::test]
-async fn a_waiting_node_answers_its_probes_and_its_service_manager() -> Result<()> {
+async fn waiting_node_responds_to_probes_and_service_manager() -> Result<()> {
     let target = format!("127.0.0.1:{}", suites::reserve_port()?);
     let admin = format!("127.0.0.1:{}", suites::reserve_port()?);
     let World {
@@ -205,7 +205,7 @@ async fn a_waiting_node_answers_its_probes_and_its_service_manager() -> Result<(
 /// The members remove a node while its machine is suspended. When the machine resumes, the node is unaware that it was
 /// removed.
 #[tokio::test]
-async fn a_backup_is_not_content_with_the_word_of_a_removed_node() -> Result<()> {
+async fn backup_does_not_rely_on_removed_node() -> Result<()> {
     let directory = scratch("machine-suspended")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let mut group = Group::create(&directory.join("nodes"), &keys).await?;

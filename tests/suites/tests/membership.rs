@@ -105,7 +105,7 @@ async fn is_shut_out(node: &Node, member: &Member, open: &mut [Session], proposa
 }
 
 #[tokio::test]
-async fn a_removed_members_open_connection_is_refused_at_its_next_request() -> Result<()> {
+async fn removed_member_is_rejected_on_open_connection() -> Result<()> {
     let (node, consortium) = opened("membership-removed").await?;
     let api = node.api(None)?;
     let leaving = &consortium.members[2];
@@ -118,7 +118,7 @@ async fn a_removed_members_open_connection_is_refused_at_its_next_request() -> R
 /// Removing a recovery share holder also renews the ledger secret and the shares. The member's open connections must be
 /// rejected in this case too.
 #[tokio::test]
-async fn a_removed_share_holder_is_refused_as_well() -> Result<()> {
+async fn removed_share_holder_is_rejected_on_open_connection() -> Result<()> {
     let (node, consortium) = opened("membership-holder").await?;
     let api = node.api(None)?;
     let [leaving, staying, _] = &consortium.members[..] else {
@@ -143,7 +143,7 @@ async fn a_removed_share_holder_is_refused_as_well() -> Result<()> {
 /// Repeating `set_member` resets a member to Accepted. Its open connections are then read-only (D17) until it
 /// acknowledges the state digest.
 #[tokio::test]
-async fn a_member_that_is_set_again_only_reads_until_it_confirms() -> Result<()> {
+async fn reset_member_is_read_only_until_it_acknowledges() -> Result<()> {
     let (node, consortium) = opened("membership-again").await?;
     let api = node.api(None)?;
     let member = &consortium.members[2];
@@ -164,7 +164,7 @@ async fn a_member_that_is_set_again_only_reads_until_it_confirms() -> Result<()>
 /// All active members have voted for a contract that still waits for an inactive member. That member's acknowledgement
 /// resolves the proposal.
 #[tokio::test]
-async fn d20_an_open_proposal_is_decided_when_an_accepted_member_activates() -> Result<()> {
+async fn d20_open_proposal_is_resolved_when_accepted_member_activates() -> Result<()> {
     let (node, consortium) = opened("membership-activation").await?;
     let api = node.api(None)?;
     let third = &consortium.members[2];
@@ -200,7 +200,7 @@ async fn d20_an_open_proposal_is_decided_when_an_accepted_member_activates() -> 
 /// Two of three members have voted for proposals of every kind. Once the third member is removed, the proposals pass
 /// without another vote.
 #[tokio::test]
-async fn removing_a_member_decides_proposals_that_waited_for_it() -> Result<()> {
+async fn removing_member_resolves_proposals_waiting_for_it() -> Result<()> {
     for (name, change) in [
         ("removed", removal as fn(&Member) -> Value),
         ("operator", |third| {

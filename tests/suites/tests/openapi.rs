@@ -12,7 +12,7 @@ use suites::{Result, World, python, repository, run, scratch};
 const OFTEN: f32 = 0.8;
 
 #[tokio::test]
-async fn responses_match_the_openapi_description() -> Result<()> {
+async fn responses_match_openapi_description() -> Result<()> {
     let mut world = World::start("openapi").await?;
     world.make_keys().await?;
     let directory = scratch("openapi-run")?;

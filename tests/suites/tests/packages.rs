@@ -22,75 +22,75 @@ fn test(script: &str) -> Result<()> {
 
 /// Runs the commands in `docs/workloads/write.md` with the example that the guide shows.
 #[test]
-fn the_guide_for_programs_works_as_it_is_written() -> Result<()> {
+fn workload_guide_works_as_written() -> Result<()> {
     test("test_guide.py")
 }
 
 /// Runs the clean room from `docs/tutorials/three-organisations.md` using the Python package.
 #[test]
 #[ignore = "needs user namespaces"]
-fn the_clean_room_of_the_tutorial_runs_in_python() -> Result<()> {
+fn tutorial_clean_room_runs_in_python() -> Result<()> {
     test("test_tutorial.py")
 }
 
 #[test]
-fn programs_get_what_the_contract_grants_and_nothing_without_consent() -> Result<()> {
+fn workloads_get_granted_resources_only_with_consent() -> Result<()> {
     test("test_room.py")
 }
 
 #[test]
-fn programs_for_earlier_releases_run_unchanged() -> Result<()> {
+fn workloads_for_older_versions_run_unchanged() -> Result<()> {
     test("test_released.py")
 }
 
 /// Sends the same requests to `cgs dev` and to the in-memory clean rooms, and also tests result review.
 #[test]
-fn clean_rooms_in_memory_answer_as_real_ones() -> Result<()> {
+fn in_memory_clean_rooms_behave_like_real_ones() -> Result<()> {
     test("test_fakes.py")
 }
 
 #[test]
-fn lost_answers_and_restarts_of_the_sidecar_repeat_nothing_that_counts() -> Result<()> {
+fn lost_responses_and_sidecar_restarts_cause_no_duplicates() -> Result<()> {
     test("test_requests.py")
 }
 
 /// Uses a scripted sidecar that drops responses, and compares the requests that workloads retry.
 #[test]
-fn what_a_program_repeats_counts_once() -> Result<()> {
+fn retried_workload_requests_count_once() -> Result<()> {
     test("test_repeats.py")
 }
 
 #[test]
-fn programs_read_data_in_any_order_although_transfers_are_interrupted() -> Result<()> {
+fn workloads_read_data_in_any_order_despite_interruptions() -> Result<()> {
     test("test_data.py")
 }
 
 #[test]
 #[ignore = "needs JavaScript runtimes"]
-fn secrets_and_tokens_go_to_no_proxy_and_to_no_other_server() -> Result<()> {
+fn secrets_and_tokens_never_reach_proxy_or_other_server() -> Result<()> {
     test("test_destinations.py")
 }
 
 /// Charges budgets from each language's package, and runs `examples/approved-analyses`.
 #[test]
-fn programs_run_only_the_analyses_that_all_owners_have_approved() -> Result<()> {
+fn workloads_run_only_analyses_approved_by_all_owners() -> Result<()> {
     test("test_analyses.py")
 }
 
 /// Asks, starts and answers questions from each language's package, over connections that drop responses.
 #[test]
-fn a_question_is_charged_and_answered_once() -> Result<()> {
+fn question_is_charged_and_answered_once() -> Result<()> {
     test("test_questions.py")
 }
 
 #[test]
-fn packages_are_installed_from_their_files_and_from_a_git_url() -> Result<()> {
+fn packages_install_from_files_and_git_url() -> Result<()> {
     test("test_install.py")
 }
 
 /// Runs the query engine's own tests and the commands in `docs/tutorials/private-query.md`.
 #[test]
-fn query_engine_passes_its_tests_and_its_tutorial() -> Result<()> {
+fn query_engine_passes_its_tests_and_tutorial() -> Result<()> {
     test("test_answers.py")
 }
 

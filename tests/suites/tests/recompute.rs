@@ -57,7 +57,7 @@ fn tell(world: &World, report: &Value) {
 }
 
 #[tokio::test]
-async fn d39_every_decision_of_a_long_history_is_recomputed_from_the_ledger() -> Result<()> {
+async fn d39_every_decision_in_long_history_is_recomputed_from_ledger() -> Result<()> {
     let directory = scratch("recompute")?;
     let decisions = std::env::var("CGS_DECISIONS").map_or(Ok(DECISIONS), |text| text.parse())?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
@@ -129,7 +129,7 @@ async fn founded(name: &str) -> Result<(Node, World, Vec<String>)> {
 /// A member's clock was ahead, both within and beyond the tolerance. The member can propose again immediately, and both
 /// audits accept the ledger.
 #[tokio::test]
-async fn a_member_whose_clock_was_ahead_can_propose_again() -> Result<()> {
+async fn member_can_propose_again_after_clock_was_ahead() -> Result<()> {
     let (mut node, mut world, founders) = founded("clock-ahead").await?;
     let snapshot = json!({"actions": [{"name": "trigger_snapshot"}]}).to_string();
     let now = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs())?;
@@ -167,7 +167,7 @@ fn agree(ledger: &Path, certificate: &Path) -> Result<()> {
 }
 
 #[test]
-fn both_audits_agree_on_ledgers_of_earlier_releases() -> Result<()> {
+fn both_audits_accept_ledgers_from_older_versions() -> Result<()> {
     audit_archives("tests/data/released", "recompute-released")
 }
 
@@ -205,7 +205,7 @@ fn audit_archives(folder: &str, scratch_name: &str) -> Result<()> {
 /// If a proposal requests a certificate and then fails, the certificate is not in the ledger. Both audits must still
 /// accept the ledger.
 #[tokio::test]
-async fn a_failed_proposal_that_got_a_certificate_is_recomputed() -> Result<()> {
+async fn failed_proposal_that_issued_certificate_is_recomputed() -> Result<()> {
     let (mut node, mut world, founders) = founded("certificate-lost").await?;
     let issuer = "https://idp.example.com/x";
     let validity = json!({"valid_from": "2026-01-02 03:04:05", "validity_period_days": 30});

@@ -57,7 +57,7 @@ fn verify_with_others(files: &str, number: usize) -> Result<()> {
 
 /// The statements must also verify after a recovery, which gives the service a new key.
 #[tokio::test]
-async fn others_verify_what_the_members_decided_and_what_was_released() -> Result<()> {
+async fn external_tools_verify_decision_and_release_statements() -> Result<()> {
     let directory = scratch("statements")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let consortium = Consortium::of(&keys)?;

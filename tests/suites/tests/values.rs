@@ -11,7 +11,7 @@ const DATA: &str = r#"{"b":[0.36298962312359884,2.225073858507201e-308,900719925
     "10":{"2":0,"z":1,"1":2},"9":"\ud83d\ude00\u2028/","a":{"__proto__":1,"a":2}}"#;
 
 #[tokio::test]
-async fn a_contract_stays_the_same_text_from_draft_to_acceptance() -> Result<()> {
+async fn contract_text_is_unchanged_from_draft_to_acceptance() -> Result<()> {
     let (_, node, consortium) = open_service("values").await?;
     let api = node.api(None)?;
     let member = node.api(Some(consortium.first()))?;

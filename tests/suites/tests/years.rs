@@ -240,7 +240,7 @@ fn faketime() -> Result<PathBuf> {
 
 #[test]
 #[ignore = "needs libfaketime"]
-fn d43_two_years_pass_and_nobody_is_locked_out() -> Result<()> {
+fn d43_no_member_is_locked_out_over_two_years() -> Result<()> {
     let library = faketime()?;
     let mut years = founded(library, "years")?;
     let ids = years.ids()?;
@@ -341,7 +341,7 @@ fn audit(years: &Years, ledger: &Path) -> Result<()> {
 
 #[test]
 #[ignore = "needs libfaketime"]
-fn d47_a_removal_outlives_the_primary_and_no_date_hastens_it() -> Result<()> {
+fn d47_removal_wait_survives_failover_and_ignores_date_changes() -> Result<()> {
     let library = faketime()?;
     let mut years = founded(library, "fail-over")?;
     let (second, second_url) = years.join_node("second")?;

@@ -88,14 +88,14 @@ mod tests {
     }
 
     #[test]
-    fn links_to_pages_headings_and_pictures_pass() {
+    fn valid_links_to_pages_headings_and_images_pass() {
         let body = "<a href=\"../index.html#limits\"><img src=\"../a.webp\"><a id=\"b\" href=\"#b\">\
                     <a href=\"https://cgs.example/\"><code>&lt;a href=\"sample\"&gt;</code>";
         assert_eq!(faults(body), [""; 0]);
     }
 
     #[test]
-    fn missing_targets_and_links_out_of_the_book_are_reported() {
+    fn missing_targets_and_links_outside_book_are_reported() {
         let body = "<a href=\"b.html\"><a href=\"../index.html#other\"><a href=\"../../index.html\">";
         assert_eq!(
             faults(body),

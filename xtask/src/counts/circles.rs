@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn files_that_use_each_other_are_a_circle_also_over_a_third_one() {
+    fn cycle_through_third_file_is_detected() {
         let a = ("a.rs", "use crate::b::B; pub struct A;");
         let b = ("b.rs", "use crate::{c, d::D}; pub struct B(D); fn f() { c::g() }");
         let c = ("c.rs", "pub fn g() -> super::a::A { super::a::A }");
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn a_parent_may_use_its_children_and_they_may_use_it() {
+    fn parent_and_child_modules_do_not_form_cycle() {
         let parent = (
             "p.rs",
             "mod child; pub use child::Child; pub struct P; fn f() { child::run() }",
@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn tests_comments_and_texts_use_nothing() {
+    fn tests_comments_and_strings_create_no_dependencies() {
         let a = ("a.rs", "use crate::b::B; pub struct A;");
         for b in [
             "pub struct B; #[cfg(test)] mod tests { use crate::a::A; }",

@@ -161,7 +161,7 @@ mod tests {
     use crate::dist::said;
 
     #[test]
-    fn archives_are_those_that_tar_reads() {
+    fn archives_are_readable_by_tar() {
         let directory = std::env::temp_dir().join(format!("xtask-tar-{}", std::process::id()));
         std::fs::create_dir_all(&directory).unwrap();
         let mut tree = Tree::default();

@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_of_the_shell_do_not_change_the_binary() {
+    fn build_affecting_environment_variables_are_recognised() {
         for variable in ["RUSTFLAGS", "CARGO_PROFILE_RELEASE_LTO", "AWS_LC_SYS_NO_JITTER_ENTROPY"] {
             assert!(changes_the_result(variable), "{variable}");
         }
@@ -222,7 +222,7 @@ mod tests {
     /// `cargo install` and `cargo build --release` use the `release` profile, and `cargo xtask dist` uses the `dist`
     /// profile.
     #[test]
-    fn binaries_for_use_are_optimised() {
+    fn release_and_dist_profiles_are_optimised() {
         let manifest = std::fs::read_to_string(repository().join("Cargo.toml")).unwrap();
         let section = |name: &str| {
             let mut sections = manifest.split("\n[").filter(|section| section.starts_with(name));
@@ -252,7 +252,7 @@ mod tests {
 
     /// `cargo build -p cgs`, `cargo install` and `cargo xtask dist` all select only the `cgs` package.
     #[test]
-    fn binaries_for_use_are_built_without_the_simulated_processor() {
+    fn release_builds_exclude_simulated_processor() {
         let mut tree = cargo();
         tree.env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION");
         tree.args([

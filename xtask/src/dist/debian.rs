@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     #[ignore = "needs CGS_BIN, dpkg-deb"]
-    fn package_has_the_binary_its_manual_completions_and_unit() {
+    fn package_contains_binary_manual_completions_and_unit() {
         let binary = PathBuf::from(std::env::var_os("CGS_BIN").expect("CGS_BIN is not set"));
         let folder = Folder::new("package");
         let tree = folder.0.join("tree");
@@ -195,7 +195,7 @@ mod tests {
     /// An upgrade must not wait for the nodes, because dpkg holds its lock meanwhile and a node may read its whole
     /// ledger before it is ready.
     #[test]
-    fn an_upgrade_starts_the_stopped_nodes_without_waiting_for_them() {
+    fn upgrade_starts_stopped_nodes_without_waiting() {
         let Folder(folder) = &Folder::new("scripts");
         let run = folder.join("run");
         let log = folder.join("log");
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn package_has_the_user_and_the_files_that_its_unit_names() {
+    fn package_provides_user_and_files_required_by_unit() {
         let text = |name: &str| fs::read_to_string(repository().join("deploy/debian").join(name)).unwrap();
         let unit = text("cgs@.service");
         let value = |setting: &str| unit.lines().find_map(|line| line.strip_prefix(setting)).unwrap();
@@ -263,7 +263,7 @@ mod tests {
     /// Checks confinement with systemd's exposure score, which rates what a service can do on a scale from 0 to 100.
     #[test]
     #[ignore = "needs systemd-analyze"]
-    fn units_are_valid_and_that_of_a_node_is_confined() {
+    fn units_are_valid_and_node_unit_is_confined() {
         let Folder(tree) = &Folder::new("unit");
         let units = [
             "systemd/cgs-agent.service",

@@ -124,7 +124,7 @@ Version References:
 
     #[test]
 
-    fn packages_follow_from_libraries_and_symbols() {
+    fn debian_dependencies_are_derived_from_libraries_and_symbols() {
         let needs = Needs::parse(HEADERS).unwrap();
         assert_eq!(needs.debian().unwrap(), "libc6 (>= 2.34), libgcc-s1 (>= 4.2.0)");
         needs.check().unwrap();
@@ -141,7 +141,7 @@ Version References:
 
     #[test]
 
-    fn symbols_of_a_later_glibc_are_refused() {
+    fn symbols_from_newer_glibc_are_rejected() {
         let needs = Needs::parse(&HEADERS.replace("GLIBC_2.9", "GLIBC_2.35")).unwrap();
         assert!(needs.check().unwrap_err().to_string().contains("needs glibc 2.35"));
         assert!(Needs::parse(&HEADERS.replace("GLIBC_2.9", "GLIBC_PRIVATE")).is_err());

@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_are_escaped() {
+    fn json_strings_are_escaped() {
         let value = Json::object([
             ("a \"b\"", "c:\\d\n\u{1}é".into()),
             ("list", [1, 2].into_iter().collect()),

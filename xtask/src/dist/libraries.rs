@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn libraries_have_packages() {
+    fn shared_libraries_resolve_to_debian_packages() {
         let packages = packages_of([std::env::current_exe().unwrap().as_path()]).unwrap();
         let libc = packages.iter().find(|package| package.name == "libc6").unwrap();
         assert!(libc.files.iter().any(|file| file.ends_with("libc.so.6")), "{libc:?}");
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn authorities_are_those_of_the_package() {
+    fn ca_certificates_exclude_documentation_examples() {
         let authorities = authorities().unwrap();
         assert!(authorities.files.len() > 50, "{}", authorities.files.len());
         assert!(!authorities.files.iter().any(|file| file.starts_with("/usr/share/doc")));

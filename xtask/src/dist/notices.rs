@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn notices_name_libraries_inside_crates() {
+    fn notices_include_libraries_bundled_in_crates() {
         let text = notices(Binary::Full).unwrap();
         assert!(text.starts_with("MIT License"));
         for holder in ["Fabrice Bellard", "Jason Evans", "The OpenSSL Project", "Sean McArthur"] {

@@ -333,7 +333,7 @@ mod tests {
 2 libmimalloc-sys v0.1.0|MIT|";
 
     #[test]
-    fn crates_of_this_repository_are_the_binary() {
+    fn workspace_crates_are_merged_into_binary_component() {
         let (crates, graph) = crates(TREE);
         assert_eq!(
             crates.keys().collect::<Vec<_>>(),
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn checksums_are_those_of_the_lock_file() {
+    fn checksums_are_read_from_lock_file() {
         let lock = "version = 4\n\n[[package]]\nname = \"a\"\nversion = \"1.0.0\"\nchecksum = \"00ff\"\n\n\
             [[package]]\nname = \"own\"\nversion = \"1.0.0\"\n";
         assert_eq!(
@@ -382,7 +382,7 @@ mod tests {
 
     #[test]
     #[ignore = "needs CGS_PYTHON"]
-    fn the_document_has_the_format_of_cyclonedx() {
+    fn sbom_is_valid_cyclonedx() {
         let binary = std::env::current_exe().unwrap();
         let release = Release::of_last_commit().unwrap();
         let file = std::env::temp_dir().join(format!("xtask-sbom-{}.json", std::process::id()));

@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn backtick_in_a_fence_is_reported() {
+    fn backtick_in_fence_is_reported() {
         assert_eq!(
             faults("```sh untyped see `keys`\ncgs log\n```\n"),
             ["a.md:1: a code fence must not contain more backticks"]
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_must_be_in_the_table_of_contents() {
+    fn pages_must_be_in_table_of_contents() {
         let files = [(CONTENTS_PAGE.to_owned(), "- [A](start/a.md)".to_owned())].into();
         let mut found = Vec::new();
         for page in ["README.md", CONTENTS_PAGE, "docs/start/a.md", "docs/a.md"] {

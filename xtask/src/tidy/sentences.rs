@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn searches_for_words_are_found() {
+    fn searches_in_messages_are_detected() {
         for (code, expected) in [
             (r#"text.contains("policy is missing")"#, "policy is missing"),
             (
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn codes_labels_and_comments_are_no_sentences() {
+    fn codes_labels_and_comments_are_not_flagged() {
         for code in [
             r#"code == "NotFound""#,
             r#"header.strip_prefix("Bearer ")"#,
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn only_product_code_is_read() {
+    fn only_product_code_is_checked() {
         assert!(is_product("apps/web-ui/src/error_page.rs"));
         for name in [
             "apps/web-ui/src/page/tests.rs",
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn an_allowed_search_that_is_gone_is_a_complaint() {
+    fn stale_allowlist_entry_is_reported() {
         let mut found = Vec::new();
         complaints(&BTreeMap::new(), &mut found);
         assert_eq!(found.len(), ALLOWED.len());

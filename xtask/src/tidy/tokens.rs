@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_keep_their_lines_and_characters_are_left_out() {
+    fn tokens_keep_line_numbers_and_skip_character_literals() {
         let code = "a('\"', '\\'', 'x)\n// no\nr#\"b \"c\"#.d(\"e \\\" f\n\")";
         let texts: Vec<_> = tokens(code)
             .into_iter()

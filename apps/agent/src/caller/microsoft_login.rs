@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_sign_in_is_renewed_with_its_refresh_token_before_it_expires() {
+    async fn sign_in_is_renewed_once_before_expiry() {
         let (_directory, login, requests) = signed_in(NOW + RENEWAL_MARGIN + 1, "first").await;
         assert_eq!(*login.id_token(NOW).await.unwrap(), token(NOW + RENEWAL_MARGIN + 1));
         assert_eq!(requests.load(SeqCst), 0);
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_sign_in_that_has_ended_says_how_to_begin_a_new_one() {
+    async fn expired_sign_in_explains_how_to_sign_in_again() {
         let (_directory, login, requests) = signed_in(NOW, "old").await;
         for _ in 0..2 {
             let why = login.id_token(NOW).await.unwrap_err();
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_valid_token_is_used_while_the_sign_in_cannot_be_renewed() {
+    async fn valid_token_is_used_while_renewal_fails() {
         let (_directory, login, _) = signed_in(NOW + 1, "busy").await;
         assert_eq!(*login.id_token(NOW).await.unwrap(), token(NOW + 1));
         let why = login.id_token(NOW + 1).await.unwrap_err();
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refresh_token_goes_to_no_other_server() {
+    async fn refresh_token_is_sent_only_to_its_issuer() {
         let (_directory, login, requests) = signed_in(NOW, "first").await;
         let cache = std::fs::read_to_string(login.cache.path()).unwrap();
         std::fs::write(login.cache.path(), cache.replace("127.0.0.1", "login.example")).unwrap();
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_renewed_sign_in_is_used_where_the_cache_cannot_be_written() {
+    async fn renewed_token_is_used_when_cache_is_unwritable() {
         let (directory, login, requests) = signed_in(NOW, "first").await;
         // Make writes to the cache fail by creating a directory at the path of its temporary file.
         std::fs::create_dir_all(directory.path().join("token_cache.json.new/x")).unwrap();

@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_sign_in_is_found_with_its_own_refresh_token() {
+    fn latest_sign_in_is_paired_with_own_refresh_token() {
         let (_directory, cache, _) = cache();
         let found = cache.sign_in().unwrap().unwrap();
         let refresh = found.refresh.unwrap();
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_have_no_token() {
+    fn errors_do_not_contain_tokens() {
         let (_directory, cache, _) = cache();
         fs::write(cache.path(), format!("{{\"IdToken\": \"{}\"}}", token(9))).unwrap();
         let why = cache.sign_in().map(|_| ()).unwrap_err().to_string();
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn stored_tokens_replace_their_own_entries_and_nothing_else() {
+    fn store_replaces_only_matching_entries() {
         let (directory, cache, mut wanted) = cache();
         fs::set_permissions(cache.path(), fs::Permissions::from_mode(0o640)).unwrap();
         let found = cache.sign_in().unwrap().unwrap();
@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lock_of_msal_is_respected() {
+    fn store_waits_for_msal_lock() {
         let (_directory, cache, before) = cache();
         let found = cache.sign_in().unwrap().unwrap();
         let other = Lock::take(cache.path()).unwrap();
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_being_written_is_read_again() {
+    fn partially_written_file_is_read_again() {
         let (_directory, cache, before) = cache();
         fs::write(cache.path(), &before.to_string()[..40]).unwrap();
         let reading = {

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use super::*;
 
 #[test]
-fn claims_of_the_owner_are_shown_and_others_left_out() {
+fn only_identity_claims_are_shown() {
     let payload = json!({"oid": "o", "tid": "t", "nonce": "hidden"}).to_string();
     let token = format!("e30.{}.c2ln", BASE64_URL_SAFE_NO_PAD.encode(payload));
     let shown = claims(&token, Some(AuthMode::MsLogin));

@@ -21,7 +21,7 @@ async fn request(socket: &Path, request: &str) -> (u16, Value) {
 }
 
 #[tokio::test]
-async fn clients_find_the_port_of_the_agent_and_its_image() {
+async fn clients_discover_agent_port_and_image() {
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("docker.sock");
     let address: DockerAddress = format!("unix://{}", socket.display()).parse().unwrap();
@@ -70,7 +70,7 @@ async fn clients_find_the_port_of_the_agent_and_its_image() {
 }
 
 #[test]
-fn addresses_are_written_as_in_docker_host() {
+fn addresses_use_docker_host_syntax() {
     let parse = |text: &str| text.parse::<DockerAddress>().map(|address| address.to_string());
     for (text, address) in [
         ("tcp://127.0.0.1:2375", "tcp://127.0.0.1:2375"),
@@ -92,7 +92,7 @@ fn addresses_are_written_as_in_docker_host() {
 }
 
 #[test]
-fn only_versions_are_removed_from_paths() {
+fn only_version_prefix_is_stripped_from_paths() {
     for (path, rest) in [
         ("/v1.44/version", "/version"),
         ("/version", "/version"),

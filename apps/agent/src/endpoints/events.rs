@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_prefix_of_azures_command_line_is_removed() {
+    fn only_azure_cli_id_prefix_is_removed() {
         for (query, meant) in [
             ("&id=alle1&scope=sc&from_seqno=1", Some("&id=e1&scope=sc&from_seqno=1")),
             ("&id=alle1", Some("&id=e1")),
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_without_events_that_has_a_successor_is_not_empty() {
+    fn eventless_page_with_next_link_is_not_empty() {
         assert!(is_empty(&json!({"value": []})));
         assert!(!is_empty(&json!({"value": [{}]})));
         assert!(!is_empty(&json!({"value": [], "nextLink": "/app/…"})));

@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn endpoints_are_shown_as_they_were_proposed() {
+    fn endpoints_are_converted_to_proposal_format() {
         let verbs = json!({"GET": {"js_module": "/a.js"}, "POST": {"js_module": "a.js"}, "PUT": {"mode": "readonly"}});
         let expected = json!({
             "get": {"js_module": "a.js"}, "post": {"js_module": "a.js", "mode": "readwrite"}, "put": {"mode": "readonly"},

@@ -101,7 +101,6 @@ async fn usual_approvers(call: &Call, proposal: &Value) -> Result<Value, Failure
     Ok(json!(approvers))
 }
 
-
 /// The account of a user who is being proposed.
 #[derive(Debug, PartialEq)]
 struct Account {
@@ -308,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn the_user_of_an_accepted_invitation_has_its_name() {
+    fn accepted_invitation_yields_account_with_invited_name() {
         let account = account_of(&invitation()).unwrap();
         let identifier = Some("ann@example.com".to_owned());
         assert_eq!(
@@ -323,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn an_incomplete_invitation_is_refused_with_the_missing_field() {
+    fn incomplete_invitation_error_identifies_missing_field() {
         for (path, code) in [
             ("/status", "InvitationNotAccepted"),
             ("/accountType", "AccountTypeNotSetInAcceptedInvitation"),
@@ -346,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn users_are_invited_by_address() {
+    fn user_name_must_be_email_address() {
         for good in ["ann@example.com", "a.b+c@x", "o'neil@example.com"] {
             assert!(is_address(good), "{good}");
         }
@@ -364,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn service_principals_are_invited_by_guid() {
+    fn service_principal_name_must_be_guid() {
         for good in [
             "11111111-2222-3333-4444-555555555555",
             "0123456789abcdefABCDEF0123456789",

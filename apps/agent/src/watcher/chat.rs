@@ -113,7 +113,7 @@ mod tests {
     use crate::watcher::{pending::Awaited, text::Notice};
 
     #[test]
-    fn the_host_of_a_webhook_says_what_it_takes() {
+    fn webhook_format_is_inferred_from_host() {
         for (url, format) in [
             (
                 "https://prod-05.westeurope.logic.azure.com:443/workflows/a/triggers/manual/paths/invoke?sig=b",
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn each_chat_gets_what_it_takes() {
+    fn each_format_produces_expected_payload() {
         let item = json!({"kind": "proposal", "id": "ab", "summary": "**x** [y](https://z.example)", "byName": "ada"});
         let item = Awaited::Item(serde_json::from_value(item).unwrap());
         let notices = [Notice {

@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_mail_is_sent_over_tls_to_a_server_that_knows_the_agent() {
+    async fn mail_is_sent_over_tls_with_password_authentication() {
         let directory = tempfile::tempdir().unwrap();
         let directory = directory.path();
         let server = MailServer::default();
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_server_without_passwords_takes_a_token_of_google() {
+    async fn passwordless_server_accepts_google_token() {
         let directory = tempfile::tempdir().unwrap();
         let directory = directory.path();
         let server = MailServer::default();

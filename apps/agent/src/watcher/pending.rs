@@ -212,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_release_of_software_is_an_item_of_its_own() {
+    fn each_software_version_is_separate_item() {
         let release = |version: u32| {
             let summary = format!("version {version} of vantage");
             let item = json!({"kind": "software", "id": "vantage", "contract": "trial", "summary": summary});

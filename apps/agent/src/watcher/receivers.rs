@@ -431,7 +431,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn people_hear_again_of_a_second_signature_before_its_request_ends() {
+    async fn pending_approval_gets_reminder_before_expiry() {
         let since = 20_000 * DAY + 3600;
         let until = since + 14 * DAY;
         let seen = seen(Awaited::Signature(HeldSignature {
@@ -475,7 +475,7 @@ mod tests {
     }
 
     #[test]
-    fn news_are_told_once_and_those_of_a_draft_at_most_hourly() {
+    fn news_is_sent_once_and_draft_news_at_most_hourly() {
         let directory = tempfile::tempdir().unwrap();
         let home = Home::open(directory.path().to_path_buf()).unwrap();
         let seen_with = |event: &str| {
@@ -504,7 +504,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_about_an_item_that_comes_back_has_another_id() {
+    fn reappearing_item_gets_new_message_id() {
         let seen = seen(release());
         let item = &seen.items[0];
         let id = |since: i64| {
@@ -525,7 +525,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_slow_webhook_keeps_nothing_from_the_mails() {
+    async fn slow_webhook_does_not_delay_mail() {
         let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let webhook = format!("http://{}/", silent.local_addr().unwrap());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -437,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn members_cannot_add_links_mentions_or_markup() {
+    fn member_text_cannot_inject_links_mentions_or_markup() {
         for (typed, shown) in [
             ("<!channel> @all @here", "＜！channel＞ ＠all ＠here"),
             ("[vote](https://evil.example/x)", "［vote］(https：／／evil․example／x)"),
@@ -469,7 +469,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_lists_the_first_items() {
+    fn chat_lists_first_items_and_mail_lists_all() {
         let one = item("accept contract trial", "ada");
         let text_of_one = "1 new item awaits your decision at a:1:\n• proposal: accept contract trial, by ada\n\
                        To view your inbox, run: cgs inbox";
@@ -480,7 +480,7 @@ mod tests {
     }
 
     #[test]
-    fn a_signature_for_two_people_is_an_item_with_its_page() {
+    fn pending_approval_is_listed_with_link() {
         let item = Awaited::Signature(HeldSignature {
             id: "4f".into(),
             summary: "a vote (yes), Remove @birch".into(),
@@ -506,7 +506,7 @@ mod tests {
     }
 
     #[test]
-    fn news_lead_to_their_page_and_have_no_markup_of_members() {
+    fn news_links_to_its_page_and_is_sanitised() {
         let news = |kind: &str| {
             let news =
                 json!({"kind": kind, "contract": "study*", "byName": "[x](y)", "ends": 20_001 * DAY, "event": "2.3"});
@@ -541,7 +541,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_says_by_when_to_answer() {
+    fn message_states_response_deadline() {
         let item = item("x", "ada");
         let until = |days: i64, is_again| Notice {
             answer_by: Some((20_000 + days) * DAY),

@@ -130,14 +130,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_message_is_repeated_until_it_is_accepted() {
+    async fn delivery_is_retried_until_accepted() {
         let (webhook, count) = serve(&[500, 503, 204]).await;
         assert!(webhook.deliver(&json!({})).await);
         assert_eq!(count.load(Relaxed), 3);
     }
 
     #[tokio::test]
-    async fn a_busy_chat_is_asked_again_no_earlier_than_it_allows() {
+    async fn retry_honours_retry_after() {
         let (webhook, count) = serve(&[429, 200]).await;
         let started = Instant::now();
         assert!(webhook.deliver(&json!({})).await);
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_message_for_a_channel_that_is_gone_is_not_repeated() {
+    async fn permanent_failure_is_not_retried() {
         for status in [&[400, 200], &[403, 200], &[404, 200], &[410, 200]] {
             let (webhook, count) = serve(status).await;
             assert!(!webhook.deliver(&json!({})).await);
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn only_web_addresses_are_accepted() {
+    fn non_http_urls_are_rejected() {
         for bad in ["", "https://", "file:///etc/passwd", "ftp://a", "https://a b"] {
             assert!(Webhook::new(bad, None).is_err(), "{bad}");
         }

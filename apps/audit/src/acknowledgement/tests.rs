@@ -9,7 +9,7 @@ use crate::{
 };
 
 #[test]
-fn d43_a_renewed_member_goes_on_and_the_report_tells_how() {
+fn d43_renewed_member_can_propose_and_report_shows_renewal() {
     let mut world = World::active();
     world.name_spare_key(GENUINE);
     world.renew_certificate(GENUINE);
@@ -30,7 +30,7 @@ fn d43_a_renewed_member_goes_on_and_the_report_tells_how() {
 }
 
 #[test]
-fn a_forged_renewal_is_named() {
+fn forged_certificate_renewal_is_reported() {
     let broken = |writes: &mut WriteSet| {
         let (member, record) = writes.map(MEMBER_KEYS).unwrap().first_key_value().unwrap();
         let member = member.clone();
@@ -60,7 +60,7 @@ fn a_forged_renewal_is_named() {
 }
 
 #[test]
-fn an_alias_without_a_signed_change_is_named() {
+fn certificate_alias_without_signed_change_is_reported() {
     let mut world = World::active();
     let mut writes = WriteSet::default();
     writes.put(MEMBER_CERTIFICATES, "ab".repeat(32), json!("cd").to_string());

@@ -51,7 +51,7 @@ fn of(answers: &Answers, fact: &str) -> Answer {
 }
 
 #[test]
-fn every_row_has_a_fact_or_somebody_who_attests() {
+fn built_in_checklists_parse_and_invalid_ones_are_rejected() {
     for (name, text) in SHIPPED {
         let list = Checklist::parse(text.as_bytes()).unwrap_or_else(|why| panic!("{name}: {why}"));
         assert_eq!(Checklist::named(name), Some(list));
@@ -84,7 +84,7 @@ fn every_row_has_a_fact_or_somebody_who_attests() {
 }
 
 #[test]
-fn nothing_happened_is_no_case() {
+fn unused_service_yields_no_case_answers() {
     let answers = answers(&World::active(), &[]);
     for fact in [
         "program",
@@ -112,7 +112,7 @@ fn nothing_happened_is_no_case() {
 }
 
 #[test]
-fn a_requirement_waits_for_each_of_its_facts() {
+fn requirement_is_shown_only_when_all_its_facts_are() {
     let (shown, lacking, none) = (Answer::Shown, Answer::NotShown, Answer::NoCase);
     for (facts, together) in [
         // Nodes in a TEE do not satisfy the requirement until a workload has run.
@@ -126,7 +126,7 @@ fn a_requirement_waits_for_each_of_its_facts() {
 }
 
 #[test]
-fn what_no_signature_covers_is_not_whole() {
+fn unsigned_tail_fails_completeness_fact() {
     let mut world = World::active();
     assert_eq!(of(&answers(&world, &[]), "whole"), Answer::Shown);
     world.commit(&WriteSet::default());
@@ -143,7 +143,7 @@ fn decided() -> World {
 }
 
 #[test]
-fn people_are_named_by_the_record_of_their_desk() {
+fn portal_audit_log_identifies_signing_users() {
     let world = decided();
     let signer = |person: &str| Signer {
         name: person.into(),
@@ -170,7 +170,7 @@ fn people_are_named_by_the_record_of_their_desk() {
 }
 
 #[test]
-fn a_contradiction_leaves_nothing_shown() {
+fn contradiction_marks_every_row_not_shown() {
     let mut world = decided();
     let mut forged = WriteSet::default();
     forged.put(format!("{POLICIES}c").as_str(), "claim", "[1]");
@@ -182,7 +182,7 @@ fn a_contradiction_leaves_nothing_shown() {
 }
 
 #[test]
-fn every_entry_is_a_line() {
+fn entries_file_has_one_line_per_timeline_entry() {
     let directory = tempfile::tempdir().unwrap();
     let file: PathBuf = directory.path().join("entries.jsonl");
     let audited = Audited {

@@ -34,7 +34,7 @@ fn answers(terms: &Value, then: impl FnOnce(&mut Facts<'_>, Base<'_>)) -> BTreeM
 }
 
 #[test]
-fn events_show_that_a_clean_room_has_reported() {
+fn reported_fact_requires_clean_room_event() {
     let silent = answers(&json!({}), |_, _| {});
     assert_eq!(
         (silent["released"], silent["reported"]),
@@ -47,7 +47,7 @@ fn events_show_that_a_clean_room_has_reported() {
 }
 
 #[test]
-fn recipients_open_results_after_their_approval() {
+fn reviewed_fact_requires_approval_before_opening() {
     let reviewed = |terms: &Value, steps: &[(&str, &str, &str)]| {
         let found = answers(terms, |facts, base| {
             for (step, member, state) in steps {

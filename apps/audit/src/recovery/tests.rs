@@ -17,7 +17,7 @@ fn recovered([begin, share, end]: [Forge<'_>; 3]) -> Report {
 }
 
 #[test]
-fn a_genuine_recovery_is_told_and_confirmed() {
+fn genuine_recovery_is_described_and_confirmed() {
     let mut world = World::open();
     let last = world.last();
     for _ in 0..2 {
@@ -59,7 +59,7 @@ fn a_genuine_recovery_is_told_and_confirmed() {
 }
 
 #[test]
-fn a_forged_recovery_is_named() {
+fn forged_recovery_is_reported() {
     let accept = |writes: &mut WriteSet| writes.put(ACCEPTED_CONTRACTS, "trial", "{}");
     let rejoin = |writes: &mut WriteSet| writes.put(tables::NODES_SNP_HOST_DATA, "ff", r#""""#);
     let data = |writes: &mut WriteSet| writes.put(tables::MEMBERS_INFO, "ff", r#"{"status":"Active"}"#);
@@ -96,7 +96,7 @@ fn a_forged_recovery_is_named() {
 }
 
 #[test]
-fn a_recovery_that_ends_without_shares_or_vote_is_named() {
+fn recovery_without_shares_or_vote_is_reported() {
     let mut world = World::open();
     let earlier = world.recover(GENUINE);
     world.transition(Some(&earlier));

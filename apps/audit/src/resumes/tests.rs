@@ -14,7 +14,7 @@ fn restarted([restart, confirm]: [Forge<'_>; 2]) -> Report {
 }
 
 #[test]
-fn a_confirmed_restart_is_told_and_confirms_the_history_before_it() {
+fn restart_confirmation_is_listed_and_covers_prior_history() {
     let mut world = World::witnessed();
     let last = world.last();
     world.restart(GENUINE);
@@ -40,7 +40,7 @@ fn a_confirmed_restart_is_told_and_confirms_the_history_before_it() {
 }
 
 #[test]
-fn a_forged_confirmation_is_named() {
+fn forged_restart_confirmation_is_reported() {
     let member = |writes: &WriteSet| {
         writes
             .map(RESUME_WITNESSES)
@@ -110,7 +110,7 @@ fn a_forged_confirmation_is_named() {
 /// A member signs the restart record, so the signature confirms the history only if that record agrees with the rest of
 /// the ledger.
 #[test]
-fn a_confirmation_of_a_wrong_root_confirms_nothing() {
+fn confirmation_of_wrong_root_covers_no_history() {
     let other_root = |writes: &mut WriteSet| {
         let record = writes.get(RESUMES, b"1").flatten().unwrap();
         let mut record = json(record);
@@ -127,7 +127,7 @@ fn a_confirmation_of_a_wrong_root_confirms_nothing() {
 }
 
 #[test]
-fn a_release_before_the_confirmation_is_named() {
+fn key_release_before_restart_confirmation_is_reported() {
     let mut world = World::witnessed();
     let mut release = WriteSet::default();
     release.put(RELEASES, "c", r#"{"kind":"secret"}"#);

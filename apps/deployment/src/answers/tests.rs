@@ -58,7 +58,7 @@ fn texts(findings: &[Finding], level: Level) -> Vec<String> {
 }
 
 #[test]
-fn the_generated_files_are_the_recorded_ones() {
+fn generated_files_match_recorded_files() {
     let generated = generated(&json!("Ada and Birch count people."), &images("1.0")).unwrap();
     let recorded = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/deployment/answers");
     let files = [
@@ -77,7 +77,7 @@ fn the_generated_files_are_the_recorded_ones() {
 }
 
 #[test]
-fn a_policy_for_one_release_does_not_admit_another() {
+fn policy_for_one_version_does_not_admit_another() {
     let prose = json!("Ada and Birch count people.");
     let [one, other] = ["1.0", "1.1"].map(images);
     let first = generated(&prose, &one).unwrap();
@@ -109,7 +109,7 @@ fn a_policy_for_one_release_does_not_admit_another() {
 }
 
 #[test]
-fn changes_are_named_and_the_agent_needs_its_release() {
+fn check_reports_template_changes_and_unverified_agent() {
     let images = images("1.0");
     let generated = generated(&json!("Ada and Birch count people."), &images).unwrap();
     let judge = |template: &str| judged(template, &images, &generated.host_data, None);
@@ -130,7 +130,7 @@ fn changes_are_named_and_the_agent_needs_its_release() {
 }
 
 #[test]
-fn what_the_template_lets_the_host_choose_stays_within_the_limits_of_azure() {
+fn maximum_template_parameters_stay_within_azure_limits() {
     let generated = generated(&json!("Ada and Birch count people."), &images("1.0")).unwrap();
     let mut template: Value = serde_json::from_str(&generated.template).unwrap();
     let most = |name: &str| template["parameters"][name]["maxValue"].clone();
@@ -140,7 +140,7 @@ fn what_the_template_lets_the_host_choose_stays_within_the_limits_of_azure() {
 }
 
 #[test]
-fn contracts_with_a_clean_room_of_their_own_and_broken_files_are_refused() {
+fn custom_clean_room_and_invalid_image_files_are_rejected() {
     let own = json!({"identities": [], "datasources": [], "datasinks": [], "applications": []});
     let why = generated(&own, &images("1.0")).unwrap_err();
     assert!(why.contains("its own clean room"), "{why}");

@@ -78,7 +78,7 @@ mod tests {
     use crate::text::to_base64;
 
     #[test]
-    fn the_first_difference_is_named_with_its_path() {
+    fn first_difference_is_reported_with_its_path() {
         let encoded = |value: Value| to_base64(&value.to_string());
         let wanted = encoded(json!({"a": [1.0, {"b": "x"}], "c": null}));
         let of = |found: Value| explain_difference("it", Some(&wanted), Some(&encoded(found)));

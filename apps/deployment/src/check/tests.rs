@@ -127,7 +127,7 @@ fn count(findings: &[Finding], level: Level) -> usize {
 
 #[test]
 #[ignore = "needs ../shared/testdata/deployment/generated"]
-fn what_the_azure_tools_generate_fits() {
+fn deployments_from_azure_tools_have_no_wrong_findings() {
     // Some findings are unknown: image layers and variables cannot be checked without the release files, and Azure may
     // not treat a bracketed list as a literal string.
     for (name, unknown) in [("small", 2), ("full", 3)] {
@@ -156,7 +156,7 @@ fn unchanged_synthetic_deployments_pass_the_check() {
 }
 
 #[test]
-fn the_files_of_a_release_tell_whether_programs_are_the_right_ones() {
+fn release_files_allow_verifying_image_layers() {
     let release = read_synthetic_release();
     let mut proposal = Proposal::from_contract(SMALL_CONTRACT);
     let findings = proposal.findings_with(Some(&release));
@@ -191,7 +191,7 @@ fn the_files_of_a_release_tell_whether_programs_are_the_right_ones() {
 }
 
 #[test]
-fn a_policy_with_the_line_breaks_of_az_confcom_is_the_same_one() {
+fn policy_with_az_confcom_line_breaks_is_equivalent() {
     let release = read_synthetic_release();
     let mut proposal = Proposal::from_contract(SMALL_CONTRACT);
     let proper = proposal.container_policy.clone();
@@ -234,7 +234,7 @@ fn a_policy_with_the_line_breaks_of_az_confcom_is_the_same_one() {
 }
 
 #[test]
-fn a_container_policy_is_found_by_its_name_in_any_case() {
+fn cce_policy_field_name_is_case_insensitive() {
     let open = STANDARD.encode("package policy\ncreate_container := {\"allowed\": true}\n");
     let judged = |properties: Value| {
         let findings = check(&CheckInput {
@@ -260,7 +260,7 @@ fn a_container_policy_is_found_by_its_name_in_any_case() {
 }
 
 #[test]
-fn a_contract_of_another_kind_cannot_be_judged() {
+fn contract_without_specification_is_reported_as_unknown() {
     let mut proposal = Proposal::from_contract(SMALL_CONTRACT);
     proposal.contract = "The parties agree.".into();
     let findings = proposal.findings();
@@ -279,7 +279,7 @@ fn a_contract_of_another_kind_cannot_be_judged() {
 
 #[test]
 #[ignore = "needs ../shared/testdata/deployment/published-template"]
-fn an_early_published_template_has_a_warning() {
+fn early_published_template_produces_warning() {
     let text = samples::read("published-template/arm_template.json");
     let template = serde_json::from_str(&text).unwrap();
     let policy =
@@ -303,7 +303,7 @@ fn an_early_published_template_has_a_warning() {
 }
 
 #[test]
-fn a_container_policy_is_found_in_all_forms_of_its_base64() {
+fn container_policy_is_found_in_every_base64_variant() {
     let open =
         "package policy\n\napi_version := \"0.10.0\"\n\ncreate_container := {\"allowed\": true, \"env_list\": null}\n";
     let base64 = STANDARD.encode(open);
@@ -374,7 +374,7 @@ fn a_container_policy_is_found_in_all_forms_of_its_base64() {
 }
 
 #[test]
-fn other_forms_are_judged_by_their_container_policy_only() {
+fn unknown_template_format_is_checked_by_container_policy_only() {
     let proposal = Proposal::from_contract(SMALL_CONTRACT);
     let of = |template: Value| {
         check(&CheckInput {

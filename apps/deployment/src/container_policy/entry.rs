@@ -235,7 +235,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn variables_fit_only_if_old_and_new_guests_admit_them() {
+    fn variable_matches_only_if_old_and_new_guests_allow_it() {
         let admits = |pattern: &str, variable: &str| {
             let rule = json!({"pattern": pattern, "strategy": "re2", "required": false});
             Expressions::default().admits(&Rule::deserialize(rule).unwrap(), variable)

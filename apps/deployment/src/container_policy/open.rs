@@ -286,7 +286,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn policies_that_allow_everything_are_recognised_in_all_forms() {
+    fn allow_all_policies_are_recognised_in_every_form() {
         for rule in [
             r#"create_container := {"allowed": true, "env_list": null}"#,
             r#"create_container = { "env_list" : null , "allowed" : true }"#,
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn policies_that_decide_are_no_open_ones() {
+    fn restrictive_policies_are_not_reported_as_allow_all() {
         for policy in [
             "create_container := data.framework.create_container",
             r#"create_container := {"allowed": false}"#,

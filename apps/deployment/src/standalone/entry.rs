@@ -191,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stop_signals_are_read_as_by_container_engines() {
+    fn stop_signal_parsing_matches_container_engines() {
         for (text, number) in [
             ("SIGQUIT", 3),
             ("sigint", 2),

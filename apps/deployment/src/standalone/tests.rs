@@ -130,7 +130,7 @@ fn wrong(findings: &[Finding]) -> Vec<&str> {
 }
 
 #[test]
-fn the_policy_names_the_layers_of_each_program() {
+fn policy_lists_layers_of_each_container() {
     let generated = of(&contract(), &certificate()).unwrap();
     let entries = entries(&generated.container_policy);
     let names: Vec<_> = entries
@@ -176,7 +176,7 @@ fn the_policy_names_the_layers_of_each_program() {
 }
 
 #[test]
-fn a_generated_clean_room_passes_the_check() {
+fn generated_clean_room_passes_check() {
     let certificate = certificate();
     let generated = of(&contract(), &certificate).unwrap();
     let template = serde_json::from_str(&generated.template).unwrap();
@@ -190,7 +190,7 @@ fn a_generated_clean_room_passes_the_check() {
 }
 
 #[test]
-fn changes_of_the_template_are_named() {
+fn template_changes_are_reported() {
     let certificate = certificate();
     let generated = of(&contract(), &certificate).unwrap();
     for (path, value, part) in [
@@ -224,7 +224,7 @@ fn changes_of_the_template_are_named() {
 }
 
 #[test]
-fn the_images_tell_whether_the_policy_has_their_layers() {
+fn check_verifies_policy_layers_against_images() {
     let certificate = certificate();
     let generated = of(&contract(), &certificate).unwrap();
     let template = serde_json::from_str(&generated.template).unwrap();
@@ -255,7 +255,7 @@ fn the_images_tell_whether_the_policy_has_their_layers() {
 }
 
 #[test]
-fn contracts_that_need_more_are_refused() {
+fn contracts_with_unsupported_features_are_rejected() {
     type Change = fn(&mut Value);
     let changes: [(Change, &str); 12] = [
         (|data| data["network"] = json!(null), "requires network.http.outbound"),
@@ -305,7 +305,7 @@ fn contracts_that_need_more_are_refused() {
 }
 
 #[test]
-fn a_program_can_be_asked_to_end_by_the_signal_of_its_image() {
+fn policy_allows_image_stop_signal() {
     let signals = |stop_signal: &str| {
         let program = Image {
             stop_signal: stop_signal.into(),
@@ -332,7 +332,7 @@ fn a_program_can_be_asked_to_end_by_the_signal_of_its_image() {
 }
 
 #[test]
-fn all_parties_see_which_of_azure_s_own_containers_may_run() {
+fn check_reports_allowed_infrastructure_version() {
     let certificate = certificate();
     let sidecar = image("cgs");
     let evidence = image("skr");
@@ -392,7 +392,7 @@ fn of_azure(policy: &str, change: impl Fn(&mut Value)) -> String {
 }
 
 #[test]
-fn a_policy_is_compared_with_that_of_az_confcom() {
+fn compare_reports_differences_from_az_confcom_policy() {
     let generated = of(&contract(), &certificate()).unwrap();
     let template: Value = serde_json::from_str(&generated.template).unwrap();
     let compared = |change: fn(&mut Value)| {

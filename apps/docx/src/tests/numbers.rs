@@ -47,7 +47,7 @@ fn numbered(paragraphs: &[(&str, &str, &str)], styles: &str, lists: &str) -> Fil
 }
 
 #[test]
-fn clauses_have_the_numbers_of_their_styles() {
+fn clauses_are_numbered_by_style() {
     let lists = levels(
         1,
         &[
@@ -86,7 +86,7 @@ fn clauses_have_the_numbers_of_their_styles() {
 }
 
 #[test]
-fn numbers_that_repeat_another_form_are_named() {
+fn parent_number_in_different_format_is_reported() {
     let lists = levels(
         1,
         &[
@@ -114,7 +114,7 @@ fn numbers_that_repeat_another_form_are_named() {
 }
 
 #[test]
-fn a_level_belongs_to_the_style_that_it_names() {
+fn level_applies_only_to_its_linked_style() {
     let lists = levels(
         1,
         &[
@@ -144,7 +144,7 @@ fn a_level_belongs_to_the_style_that_it_names() {
 }
 
 #[test]
-fn levels_begin_anew_where_their_list_says() {
+fn levels_restart_as_list_definition_specifies() {
     let never = r#"<w:lvlRestart w:val="0"/>"#;
     let forms = [
         ("decimal", "%1.", ""),
@@ -173,7 +173,7 @@ fn levels_begin_anew_where_their_list_says() {
 }
 
 #[test]
-fn a_heading_with_a_hidden_end_stands_before_its_words() {
+fn heading_with_hidden_paragraph_mark_joins_next_paragraph() {
     let lists = definition(1, 1, "decimal", "%1.") + &list(1, 1, "");
     let hidden = "<w:vanish/><w:specVanish/>";
     let words = format!("<w:p>{}</w:p>", run(" Ada is the hospital."));

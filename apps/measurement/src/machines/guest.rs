@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn measurements_are_those_of_other_tools() {
+    fn measurements_match_other_tools() {
         for (guest, expected) in [
             (
                 guest(),
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn every_part_of_a_guest_is_measured() {
+    fn every_guest_component_affects_measurement() {
         let place = tempfile::tempdir().unwrap();
         let other = place.path().join("other");
         fs::write(&other, "x").unwrap();
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_settings_and_files_are_refused_by_name() {
+    fn invalid_settings_and_files_are_rejected_by_name() {
         let gone = PathBuf::from("/nonexistent/file");
         for (guest, part) in [
             (
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn files_of_any_size_are_read_up_to_the_limit() {
+    fn oversized_files_are_read_only_up_to_limit() {
         let endless = Path::new("/dev/zero");
         assert_eq!(read_firmware(endless).unwrap().len(), firmware::MAX_BYTES + 1);
         let refused = |guest: Guest| guest.measurement().unwrap_err().to_string();

@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn host_data_of_kata_pods_is_the_digest_of_the_text() {
+    fn kata_host_data_is_digest_of_init_data() {
         let value = annotation(TOML);
         let (start, end) = value.split_at(40);
         let folded = manifest(KATA, &format!(">-\n      {start}\n      {end}"));
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn kernel_parameters_of_a_pod_are_read_beside_its_policy() {
+    fn kernel_parameters_are_read_alongside_policy() {
         let value = annotation("version = \"0.1.0\"\nalgorithm = \"sha256\"\n");
         let parameters = format!("{KERNEL_PARAMETERS}: agent.guest_components_rest_api=all  quiet");
         let text = manifest(KATA, &format!("{value}\n    {parameters}"));
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn host_data_of_virtual_nodes_is_the_digest_of_the_policy() {
+    fn virtual_node_host_data_is_digest_of_policy() {
         let pod = Pod::read(&manifest(VIRTUAL_NODE, &STANDARD.encode("package policy"))).unwrap();
         assert_eq!(
             (pod.platform, pod.host_data),
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn host_data_are_the_beginning_of_a_longer_digest() {
+    fn longer_digests_are_truncated_to_host_data() {
         for (algorithm, curve) in [("sha384", Curve::P384), ("sha512", Curve::P521)] {
             let text = TOML.replace("sha256", algorithm);
             let pod = Pod::read(&manifest(KATA, &annotation(&text))).unwrap();
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn other_pods_are_refused_with_the_reason() {
+    fn invalid_pods_are_rejected_with_reason() {
         let kata = |toml: &str| manifest(KATA, &annotation(toml));
         for (text, part) in [
             (manifest("other", "x"), "the pod has neither"),

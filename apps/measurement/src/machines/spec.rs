@@ -229,7 +229,7 @@ mod tests {
 
     /// The expected values are derived from `SandboxConfig` and `InitialSizeManager` in Kata 4.1.0.
     #[test]
-    fn processors_follow_from_the_limits_as_in_kata() {
+    fn vcpu_count_follows_limits_as_in_kata() {
         for (limits, go, rust) in [
             (&["\"1\""][..], "2", "2"),
             (&["1", "200m"], "3", "2"),
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn containers_that_run_before_the_others_count_as_for_kubernetes() {
+    fn init_containers_count_as_in_kubernetes() {
         let sidecar = container("200m").replace("- ", "- restartPolicy: Always\n      ");
         let spec = |before: &str, limit: &str| {
             format!(
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_template_has_the_annotations_and_containers_of_its_pods() {
+    fn pod_template_provides_annotations_and_containers() {
         let text = r#"{"kind": "List", "items": [{"kind": "Job", "spec": {"template": {
             "metadata": {"annotations": {"io.katacontainers.config.hypervisor.default_vcpus": "2"}},
             "spec": {"runtimeClassName": "kata-qemu-snp", "containers": [{"command": ["cgs", "sidecar"]}]}}}}]}"#;

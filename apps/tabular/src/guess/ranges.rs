@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_rounded_away_from_zero_to_the_ladder() {
+    fn step_rounds_away_from_zero_to_1_2_5_scale() {
         let numbers = [0, 1, 3, 10, 11, 201, 5000, -6, MAX_INTEGER];
         assert_eq!(numbers.map(step), [0, 1, 5, 10, 20, 500, 5000, -10, MAX_INTEGER]);
     }

@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_day_is_read_if_it_can_be_one_only() {
+    fn date_parses_only_if_unambiguous() {
         let read = |text, form| {
             WrittenDay::read(text, form)
                 .and_then(WrittenDay::usual)
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_decides_on_the_century() {
+    fn range_determines_century() {
         let day = |year, month: u8| Date::from_calendar_date(year, Month::try_from(month).unwrap(), 1).unwrap();
         let born = WrittenDay::read("01.05.31", None).unwrap();
         assert_eq!(born.within(day(1920, 1), day(2010, 1)), Ok(day(1931, 5)));

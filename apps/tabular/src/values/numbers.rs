@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_is_read_if_it_can_be_one_only() {
+    fn number_parses_only_if_unambiguous() {
         use NumberForm::{DecimalComma, DecimalPoint};
         for (text, form, whole, decimals) in [
             ("1234", None, 1234, None),

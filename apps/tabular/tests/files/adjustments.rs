@@ -32,7 +32,7 @@ fn excessive(table: &Table, file: &str) -> Vec<Warning> {
 }
 
 #[test]
-fn file_of_the_next_year_is_refused_and_never_gets_false_dates() {
+fn next_years_file_is_rejected_and_dates_are_not_clamped() {
     for people in [5, 1000] {
         let file = claims(people, people, |_| "2026-01-03,900,heart".into());
         let dropped = [Warning::DatesDropped {
@@ -49,7 +49,7 @@ fn file_of_the_next_year_is_refused_and_never_gets_false_dates() {
 }
 
 #[test]
-fn more_than_fifty_people_at_one_end_or_with_one_unlisted_word_are_refused() {
+fn adjustment_affecting_over_fifty_people_is_rejected() {
     for values in [
         "2024-12-31,900,heart",
         "2026-01-01,900,heart",
@@ -63,7 +63,7 @@ fn more_than_fifty_people_at_one_end_or_with_one_unlisted_word_are_refused() {
 }
 
 #[test]
-fn column_that_consists_mostly_of_unlisted_words_is_refused() {
+fn column_of_mostly_unlisted_values_is_rejected() {
     let refused = |changed| {
         let file = claims(400, changed, |person| format!("2025-03-01,900,ward {person}"));
         excessive(&table(), &file).len()
@@ -82,7 +82,7 @@ fn misfits_and_excessive_changes_are_reported_together() {
 }
 
 #[test]
-fn file_is_accepted_under_the_description_that_was_proposed_for_it() {
+fn file_is_accepted_under_its_proposed_description() {
     // The proposed description ignores 20 people at each end of a range, and maps half of the ward values to `other`.
     // The long string can never be a choice.
     let file = claims(400, 200, |person| match person {
@@ -106,14 +106,14 @@ fn file_is_accepted_under_the_description_that_was_proposed_for_it() {
 }
 
 #[test]
-fn no_range_is_proposed_that_contains_none_of_the_values() {
+fn range_containing_no_values_is_not_proposed() {
     let file = file("patient_id,change", 30, |row| format!("{row},{}", ["-5", "5"][row % 2]));
     let found = guess(file.as_bytes(), u64::MAX, None).unwrap();
     assert_eq!(found.columns[1].values, Err(LeftOut::FewPeople));
 }
 
 #[test]
-fn few_people_with_most_of_the_rows_do_not_exclude_a_column() {
+fn few_people_with_most_rows_do_not_exclude_column() {
     let file = file("patient_id,drug", 2280, |row| match row {
         0..280 => format!("{row},aspirin"),
         _ => format!("{0},rare {0}", 280 + row % 20),
@@ -124,7 +124,7 @@ fn few_people_with_most_of_the_rows_do_not_exclude_a_column() {
 }
 
 #[test]
-fn rounded_values_are_counted_in_the_proposal_and_the_conversion() {
+fn rounded_values_are_counted_by_guess_and_convert() {
     let file = file("patient_id,cost", 100, |row| format!("{row},0.{:02}", row % 25));
     let rounded = [Warning::Rounded {
         column: "cost".into(),

@@ -28,7 +28,7 @@ fn conversion_warnings(table: &Table, file: &str) -> Vec<Warning> {
 }
 
 #[test]
-fn word_is_proposed_only_if_twenty_people_have_it() {
+fn choice_is_proposed_only_if_twenty_people_share_it() {
     // Each of 100 people has 30 rows, split between two spellings of the same email address.
     let file = file("email,name,drug", 3000, |row| {
         let person = row % 100;
@@ -58,7 +58,7 @@ fn word_is_proposed_only_if_twenty_people_have_it() {
 }
 
 #[test]
-fn rows_without_a_person_do_not_make_a_word_common() {
+fn rows_without_person_do_not_make_value_common() {
     let file = file("patient_id,ward", 100, |row| match row {
         0..40 => ",isolation".into(),
         _ => format!("{row},heart"),
@@ -72,7 +72,7 @@ fn rows_without_a_person_do_not_make_a_word_common() {
 }
 
 #[test]
-fn twenty_extreme_people_do_not_change_the_description() {
+fn twenty_outliers_do_not_change_description() {
     let with_outliers = |outliers: usize| {
         file("patient_id,amount,day,ward", 3000, |row| match row % 300 {
             person if person < outliers && row % 600 < 300 => format!("{person},2125000,1931-05-04,heart"),
@@ -126,7 +126,7 @@ fn no_range_is_proposed_for_twenty_people() {
 }
 
 #[test]
-fn person_column_has_a_default_only_if_it_is_obvious() {
+fn person_column_is_proposed_only_if_obvious() {
     // The columns are a unique number, a number for each of 60 people, an age, a name, a short number for each person,
     // and two kinds of email address.
     let value = |kind: char, row: usize| match kind {
@@ -175,7 +175,7 @@ fn person_column_has_a_default_only_if_it_is_obvious() {
 }
 
 #[test]
-fn guessed_person_column_is_the_first_warning() {
+fn guessed_person_column_is_first_warning() {
     for (header, people, is_unique) in [
         ("id", 300, Some(true)),
         ("patient_spell_id", 300, Some(true)),
@@ -195,7 +195,7 @@ fn guessed_person_column_is_the_first_warning() {
 }
 
 #[test]
-fn names_and_contact_details_are_not_proposed_even_with_a_wrong_person_column() {
+fn personal_details_are_omitted_even_with_wrong_person_column() {
     let values = |header: &str| {
         let file = file(&format!("visit_id,{header}"), 600, |row| {
             format!("{row},Word {}", row % 15)
@@ -226,7 +226,7 @@ fn names_and_contact_details_are_not_proposed_even_with_a_wrong_person_column() 
 }
 
 #[test]
-fn owner_chooses_the_person_column_by_name() {
+fn person_column_can_be_chosen_by_name() {
     let file = file("visit_id,MRN (local),drug", 1800, |row| {
         format!("{row},{},{}", row % 60, if row % 60 == 7 { "rare" } else { "common" })
     });
@@ -249,7 +249,7 @@ fn owner_chooses_the_person_column_by_name() {
 }
 
 #[test]
-fn first_row_of_data_is_not_taken_for_column_names() {
+fn first_data_row_is_not_mistaken_for_header() {
     let rows: [fn(usize) -> String; 7] = [
         |row| format!("{:064x}", row + 0xabc),
         |row| format!("{row:08x}-1f0c-4b6e-9a77-5c1d2e3f4a5b,heart"),
@@ -278,7 +278,7 @@ fn first_row_of_data_is_not_taken_for_column_names() {
 }
 
 #[test]
-fn conversion_reports_rare_choices_and_people_above_the_row_limit() {
+fn conversion_reports_rare_choices_and_excess_rows() {
     let mut table = described(json!({
         "data": "ada/visits", "budget": "privacy", "person": { "column": "id", "kind": "id" }, "rows": "several",
         "columns": { "ward": { "type": "text", "choices": ["heart", "isolation", "unused"] } },

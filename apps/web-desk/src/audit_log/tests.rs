@@ -52,7 +52,7 @@ fn fault(path: &Path) -> (u64, String) {
 }
 
 #[test]
-fn a_changed_or_missing_line_is_found_by_everybody() {
+fn verification_detects_changed_or_missing_lines() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("record.jsonl");
     let first = open(&path);
@@ -95,7 +95,7 @@ fn a_changed_or_missing_line_is_found_by_everybody() {
 }
 
 #[test]
-fn a_crash_or_a_full_disk_leaves_whole_lines() {
+fn crash_or_full_disk_leaves_only_complete_lines() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("record.jsonl");
     let record = open(&path);
@@ -137,7 +137,7 @@ fn a_crash_or_a_full_disk_leaves_whole_lines() {
 }
 
 #[test]
-fn entries_are_found_by_words_newest_first() {
+fn search_matches_all_words_newest_first() {
     let folder = tempfile::tempdir().unwrap();
     let record = open(&folder.path().join("record.jsonl"));
     for number in 0..5 {
@@ -169,7 +169,7 @@ fn entries_are_found_by_words_newest_first() {
 }
 
 #[test]
-fn spreadsheets_get_no_formulas() {
+fn csv_export_escapes_formulas() {
     let folder = tempfile::tempdir().unwrap();
     let record = open(&folder.path().join("record.jsonl"));
     record.write(signed("/a")).unwrap();

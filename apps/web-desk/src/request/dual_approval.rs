@@ -348,7 +348,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_ends_with_its_text() {
+    fn detects_changed_content_of_pending_approval() {
         let one = |seen: &str| -> Waiting {
             let one = serde_json::json!({
                 "id": "0", "act": "votes", "form": "/ui/proposals/1/vote", "fields": [["seen", seen]],

@@ -277,7 +277,7 @@ mod tests {
     use super::is_page;
 
     #[test]
-    fn a_sign_in_leads_to_pages_of_this_desk_only() {
+    fn sign_in_redirects_only_to_portal_pages() {
         for to in ["/ui", "/ui/contracts?find=a", "/desk/record", "/ui/a%2Fb"] {
             assert!(is_page(to), "{to}");
         }

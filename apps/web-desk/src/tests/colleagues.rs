@@ -9,7 +9,7 @@ use web_ui::Act;
 use super::{Browser, Stage};
 
 #[tokio::test]
-async fn a_removed_colleague_is_out_at_once() {
+async fn removed_user_loses_access_immediately() {
     let stage = Stage::set().await;
     let mut browser = Browser::sign_in(&stage, "lea").await;
     let session = stage.session("lea");
@@ -52,7 +52,7 @@ async fn a_removed_colleague_is_out_at_once() {
 }
 
 #[tokio::test]
-async fn a_session_that_has_ended_is_no_removed_colleague() {
+async fn ended_session_does_not_close_pending_approvals() {
     let stage = Stage::set().await;
     stage.company.behaviour().has_refresh_tokens = true;
     Browser::sign_in(&stage, "lea").await;
@@ -71,7 +71,7 @@ async fn a_session_that_has_ended_is_no_removed_colleague() {
 }
 
 #[tokio::test]
-async fn tokens_that_have_ended_say_nothing_about_a_colleague() {
+async fn expired_tokens_do_not_imply_user_removal() {
     let stage = Stage::set().await;
     // Without a refresh token, the user can be revalidated only while the access token is valid.
     stage.company.behaviour().token_seconds = 0;
@@ -103,7 +103,7 @@ async fn tokens_that_have_ended_say_nothing_about_a_colleague() {
 }
 
 #[tokio::test]
-async fn groups_that_the_provider_names_once_take_no_role_away() {
+async fn groups_missing_after_refresh_do_not_remove_roles() {
     let stage = Stage::set().await;
     {
         let mut provider = stage.company.behaviour();
@@ -123,7 +123,7 @@ async fn groups_that_the_provider_names_once_take_no_role_away() {
 }
 
 #[tokio::test]
-async fn groups_that_are_in_id_tokens_only_are_renewed() {
+async fn groups_are_refreshed_from_id_tokens() {
     let stage = Stage::set().await;
     {
         let mut provider = stage.company.behaviour();
@@ -140,7 +140,7 @@ async fn groups_that_are_in_id_tokens_only_are_renewed() {
 }
 
 #[tokio::test]
-async fn a_provider_that_refuses_scopes_is_asked_without_them() {
+async fn refresh_retries_without_scopes_when_rejected() {
     let stage = Stage::set().await;
     stage.company.behaviour().has_refresh_tokens = true;
     stage.company.behaviour().refuses_scopes = true;
@@ -152,7 +152,7 @@ async fn a_provider_that_refuses_scopes_is_asked_without_them() {
 }
 
 #[tokio::test]
-async fn a_browser_that_leaves_takes_no_refresh_token_along() {
+async fn session_survives_disconnect_during_token_refresh() {
     let stage = Stage::set().await;
     stage.company.behaviour().has_refresh_tokens = true;
     let mut browser = Browser::sign_in(&stage, "lea").await;
@@ -167,7 +167,7 @@ async fn a_browser_that_leaves_takes_no_refresh_token_along() {
 }
 
 #[tokio::test]
-async fn who_saves_often_stays_signed_in() {
+async fn frequent_saves_stay_within_provider_rate_limit() {
     let stage = Stage::set().await;
     stage.company.behaviour().has_refresh_tokens = true;
     stage.company.behaviour().renewals_left = Some(14);
@@ -186,7 +186,7 @@ async fn who_saves_often_stays_signed_in() {
 }
 
 #[tokio::test]
-async fn nobody_confirms_for_somebody_whose_session_the_provider_has_ended() {
+async fn approval_is_blocked_while_requester_is_unconfirmed() {
     let stage = Stage::set().await;
     stage.company.behaviour().has_refresh_tokens = true;
     Browser::sign_in(&stage, "lea").await;
@@ -210,7 +210,7 @@ async fn nobody_confirms_for_somebody_whose_session_the_provider_has_ended() {
 }
 
 #[tokio::test]
-async fn one_of_two_is_a_signatory() {
+async fn dual_approval_requires_one_signatory() {
     let stage = Stage::set_with(|config| {
         config.roles.sign.push("board".into());
         config.roles.signatory = vec!["board".into()];

@@ -50,7 +50,7 @@ async fn binding_requests(authorization: &FormAuthorization) -> usize {
 }
 
 #[tokio::test]
-async fn no_form_consents_votes_or_proposes_without_the_role_sign() {
+async fn binding_requests_require_sign_role_on_every_form() {
     let stage = stage(&[]).await;
     for (form, act) in stage.desk.pages().forms.iter() {
         for person in ["eve", "kim"] {
@@ -86,7 +86,7 @@ async fn confirmation_requires_approval_view_that_lists_the_form() {
 }
 
 #[tokio::test]
-async fn no_form_lets_one_person_do_what_needs_two() {
+async fn no_form_bypasses_dual_approval() {
     let stage = stage(&[Act::Votes, Act::Proposals, Act::Consent]).await;
     let lea = stage.session("lea");
     // With `to=off`, a consent form is authorised without a second approver.
@@ -102,7 +102,7 @@ async fn no_form_lets_one_person_do_what_needs_two() {
 }
 
 #[tokio::test]
-async fn consents_are_restored_after_a_rollback_only_by_two_people() {
+async fn restoring_consent_after_rollback_requires_dual_approval() {
     for needs_two in [Act::Consent, Act::Confirmations] {
         let stage = stage(&[needs_two]).await;
         let mut forms = stage.desk.pages().forms.iter();
@@ -119,7 +119,7 @@ async fn consents_are_restored_after_a_rollback_only_by_two_people() {
 }
 
 #[tokio::test]
-async fn the_role_keys_stores_a_key_and_its_consent_is_never_sent() {
+async fn keys_role_can_store_key_but_not_grant_consent() {
     let stage = stage(&[]).await;
     let form = "/ui/contracts/a/tables/patients/newer";
     let authorization = FormAuthorization::of_form(&stage.desk, &stage.session("kim"), Act::Keys, form, &[]);

@@ -10,7 +10,7 @@ use super::{Browser, Stage, company::CLIENT};
 use crate::saved_forms::Written;
 
 #[tokio::test]
-async fn false_tokens_open_nothing() {
+async fn invalid_id_tokens_are_rejected() {
     let stage = Stage::set().await;
     let lies = [
         json!({"aud": "another-client"}),
@@ -72,7 +72,7 @@ async fn false_tokens_open_nothing() {
 }
 
 #[tokio::test]
-async fn a_sign_in_is_completed_once_and_by_its_own_browser() {
+async fn sign_in_completes_once_and_only_in_same_browser() {
     let stage = Stage::set().await;
     let mut browser = Browser::default();
     let back = browser.callback(&stage, "lea").await;
@@ -107,7 +107,7 @@ async fn a_sign_in_is_completed_once_and_by_its_own_browser() {
 }
 
 #[tokio::test]
-async fn nothing_is_left_of_a_session_after_signing_out() {
+async fn sign_out_invalidates_session() {
     let stage = Stage::set().await;
     let mut browser = Browser::sign_in(&stage, "lea").await;
     let mut stolen = browser.clone();
@@ -198,7 +198,7 @@ async fn nothing_is_left_of_a_session_after_signing_out() {
 }
 
 #[tokio::test]
-async fn signing_out_revokes_the_tokens_and_does_not_wait_for_it() {
+async fn sign_out_revokes_tokens_in_background() {
     let stage = Stage::set().await;
     let revoked = || stage.company.behaviour().revoked.clone();
     for (has_refresh_tokens, expected) in [(true, "refresh-"), (false, "access-lea")] {
@@ -246,7 +246,7 @@ async fn tokens_are_revoked_when_the_last_browser_signs_out() {
 }
 
 #[tokio::test]
-async fn errors_of_a_sign_in_say_who_can_mend_them() {
+async fn sign_in_errors_distinguish_user_config_and_outage() {
     let stage = Stage::set().await;
     let answer = async |error: &str| {
         let mut browser = Browser::default();
@@ -267,7 +267,7 @@ async fn errors_of_a_sign_in_say_who_can_mend_them() {
 }
 
 #[tokio::test]
-async fn a_rotated_key_and_a_new_secret_need_no_restart() {
+async fn key_rotation_and_new_client_secret_need_no_restart() {
     let stage = Stage::set().await;
     // Groups that appear only in the ID token could not be rechecked later.
     stage.company.behaviour().lies = json!({"groups": ["legal"]});
@@ -292,7 +292,7 @@ async fn a_rotated_key_and_a_new_secret_need_no_restart() {
 }
 
 #[tokio::test]
-async fn the_client_secret_is_sent_where_the_provider_expects_it() {
+async fn client_secret_is_sent_where_provider_expects_it() {
     let stage = Stage::set().await;
     for has_secret_in_form in [true, false] {
         stage.company.behaviour().has_secret_in_form = has_secret_in_form;
@@ -305,7 +305,7 @@ async fn the_client_secret_is_sent_where_the_provider_expects_it() {
 }
 
 #[tokio::test]
-async fn who_signs_has_proven_lately_who_they_are() {
+async fn signing_requires_recent_authentication() {
     let stage = Stage::set_with(|config| config.sessions.sign_minutes = Some(10)).await;
     let proven = |minutes: i64| {
         stage.company.behaviour().lies = json!({"auth_time": client::now() - 60 * minutes});
@@ -335,7 +335,7 @@ async fn who_signs_has_proven_lately_who_they_are() {
 }
 
 #[tokio::test]
-async fn what_waits_for_a_new_sign_in_is_signed_by_the_same_person() {
+async fn only_same_user_can_resume_signing_after_sign_in() {
     let stage = Stage::set().await;
     let mut lea = Browser::sign_in(&stage, "lea").await;
     let mut lou = Browser::sign_in(&stage, "lou").await;
@@ -359,7 +359,7 @@ async fn what_waits_for_a_new_sign_in_is_signed_by_the_same_person() {
 }
 
 #[tokio::test]
-async fn a_long_id_token_signs_out_by_a_form() {
+async fn long_id_token_is_posted_in_logout_form() {
     let stage = Stage::set().await;
     stage.company.behaviour().lies = json!({"groups": vec!["a group with a long name"; 200]});
     let mut browser = Browser::sign_in(&stage, "lea").await;

@@ -282,7 +282,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_report_is_made_at_a_time() {
+    fn only_one_audit_runs_at_once() {
         let audits = Audits::default();
         assert!(audits.begin("a").unwrap());
         audits.set(Stage::Checking(7));

@@ -262,7 +262,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn consent_is_given_to_what_the_page_shows() {
+    fn granting_consent_is_bound_to_shown_state() {
         let form = |is_on| {
             let consent = ConsentSwitch {
                 contract: "a".into(),

@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_begins_when_something_is_released_again() {
+    fn repeated_release_starts_new_run() {
         let one = [
             ("release", "consent", 0),
             ("event", "opens", 1),
@@ -393,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn opening_an_earlier_result_does_not_change_the_state_of_the_current_run() {
+    fn opening_earlier_result_keeps_current_run_state() {
         let entry: LogEntry = serde_json::from_value(json!({ "transactionId": "2.1", "kind": "result" })).unwrap();
         let mut runs = Runs::default();
         runs.add(&entry, Phrase::Fact("announced".into()), Some(ResultState::Pending));
@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_after_a_withdrawal_names_the_party() {
+    fn run_after_consent_withdrawal_lists_party() {
         let runs = runs(&[
             ("release", "key", 0),
             ("consent", "withdrawn", 1),
@@ -421,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_ends_after_a_day_and_acts_before_the_first_one_belong_to_none() {
+    fn run_ends_after_idle_day_and_ignores_earlier_actions() {
         let runs = runs(&[("consent", "given", 0), ("event", "a", 1), ("event", "b", 2 + PAUSE)]);
         assert_eq!(lengths(&runs), [1, 1]);
     }

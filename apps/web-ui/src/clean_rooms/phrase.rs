@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_called_by_the_name_of_its_data() {
+    fn key_release_shows_secret_name_without_owner_id() {
         let owner = "a".repeat(64);
         let got = |item: &str| release("secret", item, None);
         assert_eq!(
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_is_quoted_and_bounded() {
+    fn event_text_is_quoted_and_truncated() {
         assert_eq!(
             event(&json!({"source": "x", "message": "done"})),
             Phrase::Quoted("done".into())
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_consent_that_was_given_already_is_no_news() {
+    fn repeated_consent_entry_is_omitted() {
         let change = |by: Option<&str>| {
             let entry = json!({"transactionId": "2.1", "kind": "consent", "by": by, "text": "withdrawn"});
             consent(&serde_json::from_value(entry).unwrap(), &Names::default())
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_say_who_did_what() {
+    fn entries_describe_actor_and_action() {
         let names = Names::default();
         let said = |members: Value| {
             let mut members = members;

@@ -536,7 +536,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_purpose_is_quoted_if_it_is_short() {
+    fn purpose_is_quoted_only_if_short() {
         assert_eq!(
             purpose(&json!({"purpose": " Train a model. "})).as_deref(),
             Some("Train a model")
@@ -546,7 +546,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_open_policy_on_a_virtual_service_counts_as_a_simulation() {
+    fn only_open_policy_on_virtual_service_is_simulation() {
         let open = "4f4448c67f3c8dfc8de8a5e37125d807dadcc41f06cf23f615dbd52eec777d10";
         let is_for_simulation = |host_data: &str, is_virtual: bool| {
             let status = json!({"policy": {"x-ms-sevsnpvm-hostdata": [host_data]}, "proposalIds": []});
@@ -559,7 +559,7 @@ mod tests {
     }
 
     #[test]
-    fn images_of_a_template_are_found() {
+    fn finds_images_in_deployment_template() {
         let template = json!({"resources": [{"properties": {"containers": [
             {"properties": {"image": "b@sha256:1"}}, {"properties": {"image": "a"}}, {"properties": {"image": "a"}},
         ]}}]});

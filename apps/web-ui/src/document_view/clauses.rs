@@ -409,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn each_clause_has_its_direction() {
+    fn each_clause_has_own_writing_direction() {
         let html = sheet("Ada Hospital تدفع 10,000 EUR إذا خالفت هذا العقد.\n\nYes.\n\n10,000");
         assert!(
             html.starts_with(r#"<ol class="sheet clauses" lang="" translate="no" dir="rtl"><li data-n="1" dir="rtl">"#),
@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_clause_is_shown_with_its_neighbours() {
+    fn changed_clause_is_shown_with_neighbours() {
         let text = |program: &str| {
             (1..=8)
                 .map(|n| {
@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_at_the_beginning_of_a_line_does_not_change_unseen() {
+    fn changed_leading_number_is_marked() {
         let text = |days: &str| format!("1. Notice in days:\n{days}. The parties agree.\n");
         let found = difference(&text("30"), &text("3"));
         assert_eq!((found.changes, found.total), (1, 2));
@@ -481,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn clauses_that_were_not_read_are_marked_as_a_whole() {
+    fn unread_clauses_are_marked_in_full() {
         let text = |days: &str| json!(format!("1. Purpose\n2. Data stay {days} days.\n3. Law\n"));
         let known = identities(&text("30"));
         let found = marked_where(&text("3"), |clause| !known.iter().any(|one| one == clause));
@@ -498,7 +498,7 @@ mod tests {
     }
 
     #[test]
-    fn an_added_clause_does_not_change_the_later_ones() {
+    fn inserted_clause_leaves_later_clauses_unchanged() {
         let found = difference(
             "1. One two three\n2. Four five\n",
             "1. One two three\n2. New\n3. Four five\n",
@@ -512,7 +512,7 @@ mod tests {
     }
 
     #[test]
-    fn long_unrelated_texts_are_compared_in_bounded_time() {
+    fn long_unrelated_documents_diff_in_bounded_time() {
         let text = |step: usize| {
             (0..20_000)
                 .map(|n| format!("{}\n\n", n * step % 20_011))

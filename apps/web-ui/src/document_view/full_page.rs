@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_in_a_long_text_is_counted_and_found() {
+    fn change_in_long_document_is_counted_and_linked() {
         let html = since_version(&text(&[], ""), &text(&[150], "lacks"), &Beside::default());
         let note = r##"<p class="changes">1 of 200 clauses has changed since you read version 2.3. <a href="#clause-149">Go to the change</a></p>"##;
         assert!(html.starts_with(note), "{}", html.get(..300).unwrap_or_default());
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn each_change_leads_to_the_next_one() {
+    fn each_change_links_to_next_change() {
         let html = since_version(&text(&[], ""), &text(&[7, 90, 150], "lacks"), &Beside::default());
         let links: Vec<&str> = html
             .split(r#"class="next" href=""#)
@@ -395,14 +395,14 @@ mod tests {
     }
 
     #[test]
-    fn a_text_that_stays_is_shown_whole() {
+    fn unchanged_document_is_not_folded() {
         let same = text(&[], "");
         let html = since_version(&same, &same, &Beside::default());
         assert!(html.starts_with("<ol") && !html.contains("far") && !html.contains("gap"));
     }
 
     #[test]
-    fn a_clause_has_what_was_said_about_it() {
+    fn clause_shows_its_comments() {
         let beside = Beside {
             comments_at: Some("/ui/contracts/trial".into()),
             below: BTreeMap::from([(20, "<b>Why?</b>".to_owned())]),
@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn two_versions_are_folded_too() {
+    fn side_by_side_view_folds_unchanged_clauses() {
         let [one, other] = [text(&[], ""), text(&[3, 150], "lacks")];
         let html = sides(
             ("2.1", one.as_str().unwrap()),
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn headings_lead_to_their_clauses() {
+    fn headings_link_to_their_clauses() {
         let text = "Lease\n\n1. Data <b>\n\nThey stay.\n\n1.1 Fields\n\nAll.\n\n2. Law\n\nSwiss law.";
         let found = headings(text, "").unwrap().0;
         assert!(

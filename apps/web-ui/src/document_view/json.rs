@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn values_have_colours_and_names_have_none() {
+    fn values_are_highlighted_but_keys_are_not() {
         let html = sheet(&json!({"a\"b": "x: \"1\"", "n": -1.5, "t": true, "l": ["<b>"]}));
         for part in [
             "&#34;a\\&#34;b&#34;: <i>&#34;x: \\&#34;1\\&#34;&#34;</i>",
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_member_is_marked_in_its_line() {
+    fn changed_value_is_marked_inline() {
         let text =
             |days: u32| json!({"purpose": "train", "deletedAfterDays": days, "list": (0..20).collect::<Vec<_>>()});
         let found = difference(Some(&text(90)), Some(&text(30)));
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn long_unchanged_lines_are_cut_and_follow_whole() {
+    fn long_context_lines_are_truncated_then_shown_in_full() {
         let text = |program: &str| json!({"policy": "ö".repeat(500), "program": program});
         let found = difference(Some(&text("1.4")), Some(&text("1.5")));
         assert!(
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_document_is_added_whole() {
+    fn new_document_is_marked_as_inserted() {
         let found = difference(None, Some(&json!({"a": 1})));
         assert_eq!((found.changes, found.rest.is_none()), (3, true));
         assert!(
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_and_equal_looking_json_differ() {
+    fn string_differs_from_identical_looking_json() {
         assert!(difference(Some(&json!({"a": 1})), Some(&json!("{\n  \"a\": 1\n}"))).changes > 0);
     }
 }

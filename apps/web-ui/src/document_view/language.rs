@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_language_is_named_only_if_it_is_sure() {
+    fn language_is_reported_only_when_reliable() {
         let chinese = "双方同意数据保留在苏黎世。".repeat(8);
         for (text, expected) in [
             (

@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn no_character_is_lost_or_moved() {
+    fn typesetting_preserves_every_character() {
         for html in [
             "One two\n  three\n",
             "Heading\n(a) one\n    more\n\t(b)  two\n(iv) three",
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn sub_clauses_hang_by_their_marks() {
+    fn sub_clauses_get_hanging_markers() {
         assert_eq!(
             typeset("The parties\n(a) agree\n    on this\n(ii) sign", Role::Clause),
             "The parties\n<span class=\"item in1\"><span class=\"n\">(a) </span>agree\n    on this\n</span>\
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn letters_are_told_from_roman_numbers() {
+    fn letters_are_distinguished_from_roman_numerals() {
         let text = "(g) one\n(h) two\n(i) three\n(i) four\n(j) five";
         let levels: Vec<_> = typeset(text, Role::Clause)
             .matches("item in1")
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_are_a_table() {
+    fn aligned_columns_are_rendered_as_table() {
         let rows = |html: &str| typeset(html, Role::Clause).matches("<span><span>").count();
         assert_eq!(rows("May\t10\nJune\t20"), 2);
         assert_eq!(rows("Item    Price\nApples  3\nPears   4"), 3);

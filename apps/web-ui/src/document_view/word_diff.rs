@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn unrelated_texts_are_replaced_whole() {
+    fn unrelated_strings_are_replaced_in_full() {
         assert_eq!(
             inline("one two three", "vier fünf"),
             "<del>one two three</del> <ins>vier fünf</ins>"
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn each_side_has_its_own_words_marked() {
+    fn side_by_side_marks_words_unique_to_each_side() {
         let [left, right] = side_by_side("fewer than 10 people.", "fewer than 20 people.", TimeLimit::new());
         assert_eq!(
             (&*left, &*right),
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn markup_in_texts_is_text() {
+    fn html_in_input_is_escaped() {
         assert!(
             !inline("<b>a</b> x y", "<i>a</i> x y")
                 .replace("<del>", "")

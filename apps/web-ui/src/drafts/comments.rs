@@ -430,14 +430,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn comments_have_ids_of_their_own() {
+    fn comment_ids_are_recognisable_and_per_contract() {
         assert!(is_comment(&(prefix_of("trial") + "0123456789ab")));
         assert!(!is_comment("comment-on-the-trial") && !is_comment("annex"));
         assert_ne!(prefix_of("trial"), prefix_of("trial-2"));
     }
 
     #[test]
-    fn a_comment_is_found_at_its_clause() {
+    fn comment_is_located_at_its_clause() {
         let place = |stored: &StoredComment, text: &str| stored.place(&text_diff::clauses(text));
         let stored = |clause: &str, words: &str, at: usize| StoredComment {
             clause: clause.into(),
@@ -457,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn comments_of_earlier_versions_stay_readable() {
+    fn older_comment_format_is_still_readable() {
         let stored: StoredComment = serde_json::from_value(json!({"comment": "Why?", "clause": "2"})).unwrap();
         assert_eq!(
             (stored.comment.as_str(), stored.to, stored.settled),

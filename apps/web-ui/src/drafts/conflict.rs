@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn the_headline_names_the_clauses() {
+    fn headline_lists_conflicting_clauses() {
         let text = |a: &str, b: &str| json!(format!("1. Purpose\n2. {a}\n3. Data\n4. {b}\n"));
         let base = text("five", "b");
         assert_eq!(
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_keeps_the_decision_of_the_reader() {
+    fn conflict_view_preserves_user_choice() {
         let (_, conflicts) = merge(&json!("a b c\n\nd"), &json!("a b <x>\n\nd"), &json!("a b y\n\nd"));
         let fields = MergeFields::from([
             ("choice-1".into(), "other".into()),

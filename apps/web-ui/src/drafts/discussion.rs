@@ -251,7 +251,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clauses_are_named_by_number_and_words() {
+    fn clause_labels_show_number_and_opening_words() {
         let text = json!(format!(
             "1. Purpose\n2. {}\n3. {}",
             "x".repeat(90),
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_stand_below_their_comment_until_it_is_settled() {
+    fn replies_are_threaded_and_track_resolution() {
         let comment = |id: &str, to: Option<&str>, settled: Option<bool>| {
             let mut shown = ShownComment {
                 id: id.into(),

@@ -244,7 +244,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reason_is_one_line_and_no_leak() {
+    fn reason_is_single_line_and_rejected_for_sealed_text() {
         assert_eq!(reason(" one\n two ", Seal::None).unwrap(), "one two");
         assert!(reason(&"x".repeat(MAX_REASON_CHARS + 1), Seal::None).is_err());
         assert!(reason("x", Seal::Open).is_err() && reason(" \n", Seal::Open).is_ok());

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_with_another_text_is_noticed() {
+    fn upload_of_unrelated_text_is_flagged() {
         let text = |word: &str, changed: usize| {
             let clause = |n: usize| {
                 format!(

@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn terms_survive_their_form() {
+    fn terms_round_trip_through_form() {
         let terms = json!({
             "parties": ["ada", "birch"],
             "validUntil": "2027-06-30T12:00:00Z",
@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_day_is_the_one_that_was_chosen() {
+    fn last_day_round_trips_through_expiry() {
         for end in ["2100-03-01T00:00:00Z", "2100-12-31T12:30:00Z"] {
             let terms = json!({ "validUntil": end });
             let read = TermFields::of_terms("2.1", Some(&terms));
@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_has_its_limit() {
+    fn each_release_kind_has_separate_limit() {
         let limits = |form: &[(&str, &str)]| fields(form).apply(None).map(|terms| terms["limits"].clone());
         assert_eq!(
             limits(&[
@@ -443,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_are_named() {
+    fn errors_describe_invalid_field() {
         assert!(
             fields(&[("most", "many")])
                 .apply(None)
@@ -484,7 +484,7 @@ mod tests {
     }
 
     #[test]
-    fn d44_somebody_looks_first() {
+    fn d44_first_reviewer_required_if_all_reviewers_are_recipients() {
         let both = [
             ("party", "ada"),
             ("party", "birch"),

@@ -230,7 +230,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_known_by_its_mark_or_name() {
+    fn source_version_is_read_from_marker_or_file_name() {
         let now = CurrentText {
             kind: TextKind::Contract,
             id: "trial 7".into(),
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_names_no_version_replaces_no_change_of_others() {
+    fn unversioned_file_does_not_overwrite_later_edits() {
         let text = |clause: &str| format!("Purpose.\n\n{clause}\n\nSupervision.");
         let versions = [
             ("2.40", "Data go after 14 days."),

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paragraphs_of_a_file_are_the_lines_of_a_clause() {
+    fn file_paragraphs_become_clause_lines_again() {
         let text = "Lease\n\n1. Data\n1.1 Ada gives them.\n(a) Without names.\n\n2. Fees\nNone.\n";
         let file = |text: &str| text.replace("\n\n", "\n").replace('\n', "\n\n");
         assert_eq!(set_as(text, &file(text)), text);
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_of_paragraphs_stays_as_it_is() {
+    fn text_made_of_paragraphs_is_unchanged() {
         let text = "One.\n\nTwo.\n\nThree.\n";
         for file in [text, "One.\n\nTwo and a half.\n\nThree.\n\nFour.\n"] {
             assert_eq!(set_as(text, file), file);

@@ -201,7 +201,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_field_has_text_or_json() {
+    fn editor_input_parses_as_text_or_json() {
         assert_eq!(parse("{\"a\": 1}", false), Ok(json!("{\"a\": 1}")));
         assert_eq!(parse("{\"a\": 1}", true), Ok(json!({"a": 1})));
         for (text, is_json, says) in [

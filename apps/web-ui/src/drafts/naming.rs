@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_title_becomes_a_name() {
+    fn title_is_transliterated_to_name() {
         let long = "word ".repeat(40);
         for (title, expected) in [
             ("Vertrag Müller", Some("vertrag-mueller")),
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_version_has_the_next_number() {
+    fn next_name_increments_suffix() {
         assert_eq!(
             ["trial", "trial-2", "lease-2026"].map(next_name),
             ["trial-2", "trial-3", "lease-2026-2"]

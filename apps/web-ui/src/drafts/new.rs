@@ -282,7 +282,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_may_be_typed_as_words() {
+    fn spaces_in_name_become_hyphens() {
         let new = NewText {
             id: " readmissions by  district ".into(),
             ..NewText::default()
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn json_is_recognized_by_its_beginning() {
+    fn json_is_recognised_by_opening_characters() {
         for (text, expected) in [
             ("{\"a\": 1", true),
             (" [1]", true),

@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn new_readers_are_those_who_could_not_read_the_text_before() {
+    fn new_readers_exclude_existing_readers() {
         let sealed = |parties: &[&str]| Some(json!({"parties": parties, "sealed": true}));
         let open = Some(json!({"parties": ["ada", "birch"]}));
         let two = sealed(&["ada", "birch"]);

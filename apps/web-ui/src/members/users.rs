@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_list_has_pages() {
+    fn long_user_list_is_paginated() {
         let page = |find: &str, after| {
             let search = Search {
                 find: find.into(),

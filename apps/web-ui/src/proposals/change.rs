@@ -330,7 +330,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_read_counts_as_length() {
+    fn length_counts_only_visible_characters() {
         assert_eq!(visible_chars("<p class=\"x\">ab<b>ü</b></p> d"), 5);
         let part = |chars: usize| Part::new("", "", Safe(format!("<p>{}</p>", "x".repeat(chars))));
         assert!(is_short(&[part(600), part(600)]) && !is_short(&[part(600), part(601)]));

@@ -303,7 +303,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn first_ballots_come_before_missing_votes() {
+    fn first_ballots_are_listed_before_missing_votes() {
         let effect = json!({"votes": {"a": true, "b": false}, "waitingFor": ["c"]});
         let ballots = [
             ("b", "reject", Some("no")),
@@ -326,7 +326,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_vote_that_nobody_needs_does_not_count() {
+    fn vote_from_non_party_is_not_needed() {
         let mut between_two = details(&json!([]), &json!({}), &[("a", "accept", None), ("c", "accept", None)]);
         between_two.deciders = Some(vec!["a".into(), "b".into()]);
         let voters = between_two.voters();
@@ -338,7 +338,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn only_members_with_a_missing_vote_are_asked() {
+    fn proposal_awaits_only_members_with_missing_votes() {
         let of = |effect: Value| details(&json!([]), &effect, &[("a", "accept", None)]);
         let waits = of(json!({"votes": {"a": true}, "waitingFor": ["b"]}));
         assert_eq!(
@@ -362,7 +362,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_basis_is_the_state_before_the_proposal() {
+    fn basis_covers_only_state_before_proposal() {
         let basis = |before: u8, after: u8| {
             let writes = json!({"writes": [{"table": "t", "before": before, "after": after, "format": "json"}]});
             crate::form::seen(&details(&json!([]), &writes, &[]).basis())
@@ -372,7 +372,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn an_unknown_person_is_named() {
+    fn missing_or_forged_personal_data_is_reported() {
         let mut details = details(&json!([]), &json!({}), &[]);
         let value = |state: &str| {
             let value = json!({"digest": "d", "kind": "invitation", "id": "analyst", "field": "email", "state": state});

@@ -187,7 +187,7 @@ mod tests {
     use crate::proposals::details::tests::details;
 
     #[test]
-    fn a_removal_waits_for_the_others_only() {
+    fn removal_waits_only_for_other_members() {
         let actions = json!([{"name": "remove_member", "args": {"member_id": "ada"}}]);
         let details = details(&actions, &json!({"waitingFor": ["ada", "birch"]}), &[]);
         let names = Names::default();

@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_signature_is_said_first() {
+    fn vote_error_is_shown_first() {
         let details = details(&json!([]), &json!({}), &[]);
         let page = ProposalsShowPage {
             frame: Frame::bare(""),

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_signed_for_what_was_shown_only() {
+    fn approval_requires_unchanged_effect() {
         let details = contract(json!("text"));
         let given = |vote, basis: &str| GivenAnswer {
             vote,
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sealed_text_has_no_public_reason() {
+    fn vote_on_sealed_text_cannot_give_reason() {
         let details = contract(json!({"sealed": "ab".repeat(32)}));
         let given = GivenAnswer {
             vote: Vote::No,
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn buttons_name_a_single_text() {
+    fn button_labels_name_single_contract() {
         assert_eq!(subject(&contract(json!(1))), "trial");
         let other = json!([{"name": "remove_member", "args": {"member_id": "m"}}]);
         assert_eq!(subject(&details(&other, &json!({}), &[])), "this proposal");

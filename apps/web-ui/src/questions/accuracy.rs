@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn approvers_see_the_figures_of_the_clean_room() {
+    fn approvers_see_figures_computed_by_clean_room() {
         let figures = json!({"peopleWithin": 33, "sumWithin": 470, "sumBounds": {"least": 0, "most": 20}});
         let html = rendered("people in a\nthen b within 3 days\nsum total b.c 0 to 20", Ok(&figures));
         for part in [
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn no_margin_is_shown_unless_the_clean_room_gives_one() {
+    fn margin_is_shown_only_if_clean_room_provides_it() {
         for (response, why) in [
             (
                 Err(TrialError::Unavailable("Install Python.".into())),

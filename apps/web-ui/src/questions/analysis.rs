@@ -52,10 +52,18 @@ pub(super) struct Analysis {
 #[serde(tag = "type", rename_all = "lowercase")]
 pub(super) enum ValueRange {
     /// A range of dates such as `2025-01-31`.
-    Date { least: String, most: String },
-    Integer { least: i64, most: i64 },
+    Date {
+        least: String,
+        most: String,
+    },
+    Integer {
+        least: i64,
+        most: i64,
+    },
     /// One of a fixed set of strings.
-    Text { choices: Vec<String> },
+    Text {
+        choices: Vec<String>,
+    },
 }
 
 impl Analysis {
@@ -372,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sentence_has_the_words_of_the_text_and_its_values() {
+    fn sentence_contains_analysis_text_and_values() {
         let analysis = analysis("people in patients and claims\nwith patients.age $youngest to 99\n\nby $group");
         let values = json!({"youngest": 60, "group": "<b>"});
         let sentence = analysis.sentence(values.as_object().unwrap()).0;
@@ -390,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn an_oversized_analysis_is_a_plain_document() {
+    fn oversized_analysis_is_treated_as_plain_document() {
         let mut data = json!({ "analysis": analysis("people in a") });
         for text in ["$group".repeat(257), "x".repeat(262_145)] {
             data["analysis"]["text"] = text.into();
@@ -399,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repeated_parameter_has_one_field_and_other_dollar_signs_are_text() {
+    fn repeated_parameter_gets_one_field_and_stray_dollar_is_text() {
         let analysis = analysis("people in a\u{2028}with a.b $group or \"$5\" or $group");
         assert_eq!(
             analysis.sentence_with_fields(|name, _| format!("[{name}]")).0,
@@ -408,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn a_summary_is_short_whatever_the_text_and_the_values() {
+    fn summary_length_is_bounded() {
         let values = json!({"group": "\"".repeat(200)});
         let values = values.as_object().unwrap();
         let long = analysis(&format!(
@@ -427,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn values_outside_their_range_are_named() {
+    fn out_of_range_values_are_rejected_with_range() {
         let years = ValueRange::Integer { least: 40, most: 70 };
         assert_eq!(years.parse(" 60 "), Ok(60.into()));
         assert_eq!(

@@ -166,7 +166,7 @@ mod tests {
         "rowBounds": {"claims.amount": {"least": 0, "most": 50}}, "rowLimits": {"claims": 30}, "smallestShown": 13}   "#;
 
     #[test]
-    fn an_answer_has_bars_and_hides_small_groups() {
+    fn answer_shows_figures_and_hides_small_groups() {
         let html = html(&Answer::parse(CONTENT.as_bytes()).unwrap()).unwrap().0;
         assert!(
             html.contains("390") && html.contains("± 6") && html.contains("120,345"),
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn spreadsheets_get_numbers_and_no_formulas() {
+    fn csv_has_plain_numbers_and_escapes_formulas() {
         let csv = csv(&Answer::parse(CONTENT.as_bytes()).unwrap(), "=wards");
         let lines: Vec<&str> = csv.split("\r\n").collect();
         assert!(lines[0].ends_with(r#""sum","sum within","question","note""#), "{csv}");
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn page_and_spreadsheet_say_that_larger_values_are_cut() {
+    fn html_and_csv_disclose_clamping() {
         let answer = Answer::parse(CONTENT.as_bytes()).unwrap();
         for text in [html(&answer).unwrap().0, csv(&answer, "wards")] {
             assert!(
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_very_long_question_is_not_repeated_in_each_row() {
+    fn long_question_is_not_repeated_in_each_csv_row() {
         let content = format!(
             r#"{{"groups": [{}], "peopleWithin": 6}}"#,
             [r#"{"group": []}"#; 100].join(",")
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_is_an_answer() {
+    fn failure_is_rendered_as_answer() {
         let answer = Answer::parse(br#"{"failure": "it took <10> minutes"}"#).unwrap();
         assert!(html(&answer).unwrap().0.contains("it took &#60;10&#62; minutes"));
     }

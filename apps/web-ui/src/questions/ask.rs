@@ -357,7 +357,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_checked_before_anything_is_signed() {
+    fn parameter_values_are_validated_before_signing() {
         let data = json!({"analysis": {"language": "people_1", "text": "people in a\nwith a.age $age_from to 99", "parameters":
             {"age_from": {"type": "integer", "least": 40, "most": 70}}}});
         let analysis = Analysis::of(&data).unwrap();
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_has_the_values_of_its_form() {
+    fn question_url_preserves_form_values() {
         let field = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         let fields = [
             field("seen", "ab"),
@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn earlier_questions_are_matched_by_content_and_never_by_id() {
+    fn previous_questions_match_by_content_not_id() {
         let question = |id: &str, analysis: &str, low: u8| {
             let question = json!({
                 "id": id, "state": "Answered", "by": "birch", "analysis": analysis, "digest": "ab",
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_of_questions_are_valid_for_every_name() {
+    fn question_id_is_valid_for_any_analysis_name() {
         let id = new_id(&format!("über.{}", "x".repeat(60))).unwrap();
         assert!(id.starts_with("-ber-xxx") && id.len() == MAX_NAME + 9, "{id}");
     }

@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_ruler_is_cut_by_who_has_spent() {
+    fn budget_bar_is_segmented_by_spender() {
         let status = json!([{"name": "privacy", "most": 8000, "left": 6500}]);
         let question = |id: &str, by: &str, begun: bool| {
             let mut question = json!({
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_charge_has_its_unit_and_the_total() {
+    fn charge_description_includes_unit_and_total() {
         let status =
             json!([{"name": "people", "most": 8000, "left": 10}, {"name": "euros", "most": 100_000, "left": 10}]);
         let names = crate::names::of(&[]);

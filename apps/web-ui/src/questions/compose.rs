@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn gaps_become_lines() {
+    fn form_fields_become_analysis_lines() {
         let query = "table=patients&table=claims&where1=patients.age&from1=60&where2=patients.ward&value2=lungs+or+heart\
                      &by1=patients.ward&by2=claims.day&sum=claims.amount&sum_to=20000";
         let analysis = composed(query).unwrap();
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn no_bound_is_proposed_for_a_total() {
+    fn per_person_total_requires_explicit_bounds() {
         for query in [
             "table=claims&sum=claims.amount",
             "table=claims&sum=claims.amount&sum_from=0&sum_to=",
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn askers_choose_within_what_was_agreed() {
+    fn open_conditions_become_bounded_parameters() {
         let query = "table=patients&where1=patients.age&from1=40&to1=70&open1=on&by1=%3F&among1=patients.ward&among1=patients.age";
         let analysis = composed(query).unwrap();
         assert_eq!(
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_named() {
+    fn invalid_choices_are_explained() {
         for (query, why) in [
             ("join=and", "Select at least one table"),
             (

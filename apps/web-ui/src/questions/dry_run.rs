@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_trial_answers_or_says_what_to_do() {
+    fn dry_run_yields_answer_or_actionable_error() {
         let tried = parse_trial;
         let counts = json!({"by": [], "groups": [{"group": [], "people": 12}], "peopleWithin": 6, "smallestShown": 22});
         assert!(matches!(tried(Ok(counts)), Tried::Answer(_)));
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_are_remembered_for_a_while_unless_the_program_is_missing() {
+    fn failures_are_cached_briefly_unless_engine_is_missing() {
         let start = Instant::now();
         let mut known = KnownOutcomes::default();
         let timeout = Err(TrialError::TimedOut(Duration::from_secs(10)));

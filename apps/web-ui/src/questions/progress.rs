@@ -289,7 +289,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_blocked_question_is_not_shown_as_being_computed() {
+    fn blocked_question_is_not_shown_as_running() {
         for is_blocked in [true, false] {
             let progress = Progress {
                 state: QuestionState::Begun,
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn a_question_shows_its_values_even_without_a_sentence() {
+    fn question_shows_values_without_analysis_sentence() {
         let question = json!({
             "id": "wards-low-60", "state": "Answered", "by": "birch", "analysis": "wards", "digest": "ab",
             "parameters": {"group": "<b>", "low": 0}, "time": "2027-06-30T00:00:00Z",

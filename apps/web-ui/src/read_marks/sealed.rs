@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn changes_of_a_sealed_text_are_known_without_its_earlier_words() {
+    fn sealed_text_changes_are_detected_from_digests() {
         let text = |days: &str| json!(format!("Purpose.\n\nData stay {days} days.\n\nLaw."));
         let known = SealedClauses::new("trial", &text("30")).digests;
         let compared = |now: &Value| SealedClauses::new("trial", now).compared(&known, now);

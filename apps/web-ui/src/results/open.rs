@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_name_of_a_download_is_no_path_and_no_header() {
+    fn download_name_cannot_inject_path_or_header() {
         assert_eq!(
             attachment("a b.csv"),
             "attachment; filename=\"a b.csv\"; filename*=UTF-8''a%20b%2Ecsv"
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_read_in_parts() {
+    fn chunk_reader_concatenates_chunks() {
         let (sender, receiver) = mpsc::channel(QUEUE);
         for part in [&b"ab"[..], b"", b"cde"] {
             sender.try_send(Bytes::copy_from_slice(part)).unwrap();
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn content_is_not_longer_than_announced() {
+    fn content_longer_than_announced_is_rejected() {
         let mut content = Limited {
             bytes: Vec::new(),
             most: 3,

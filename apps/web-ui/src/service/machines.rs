@@ -249,7 +249,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn admitted_programs_are_those_of_the_join_policy() {
+    fn admitted_software_is_parsed_from_join_policy() {
         let policy = json!({"sgx": {}, "snp": {"hostData": {"ab": "program"}, "measurements": [], "tcbVersions": {}}});
         let policy: JoinPolicy = serde_json::from_value(policy).unwrap();
         assert_eq!(
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_named_by_its_address() {
+    fn node_name_is_its_published_address() {
         let node = |interfaces: Value, format: &str| {
             let node = json!({
                 "nodeId": "ab".repeat(32), "status": "Pending", "quoteInfo": {"format": format}, "rpcInterfaces": interfaces,
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn issuers_have_their_own_keys_and_audiences() {
+    fn keys_and_audiences_are_grouped_by_issuer() {
         let known = json!({
             "issuers": {"https://a": {"autoRefresh": true}, "https://b": {"autoRefresh": true}},
             "keys": {"1": [{"issuer": "https://a"}], "2": [{"issuer": "https://x"}]},
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_are_in_whole_units() {
+    fn durations_use_largest_whole_unit() {
         let shown = [60, 90, 3600, 172_800].map(duration);
         assert_eq!(shown, ["1 minute", "90 seconds", "1 hour", "2 days"]);
     }

@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_shipped_constitution_has_no_difference() {
+    fn default_constitution_has_no_diff() {
         assert!(Rules::new(sandbox::DEFAULT_CONSTITUTION).difference.is_none());
         let actions = actions(sandbox::DEFAULT_CONSTITUTION);
         assert!(
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn changed_lines_and_actions_are_named() {
+    fn diff_lists_changed_lines_and_actions() {
         let changed = sandbox::DEFAULT_CONSTITUTION.replace("[\"remove_member\",", "[\n  \"expel_member\",");
         let difference = Rules::new(&changed).difference.unwrap();
         assert_eq!(
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn the_changed_part_has_its_neighbours() {
+    fn changed_part_keeps_context_lines() {
         let text = |middle: &str| format!("1\n2\n3\n4\n{middle}5\n6\n7\n8\n");
         assert_eq!(
             changed_part(&text("a\n"), &text("b\nc\n")),
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn another_constitution_is_bounded_and_stays_text() {
+    fn unrelated_constitution_diff_is_bounded_and_escaped() {
         let other: String = (0..9000).map(|number| format!("<script>{number}\n")).collect();
         let difference = Rules::new(&other).difference.unwrap();
         assert!(difference.more > 0 && !difference.lines.0.contains("<script>"));

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn policies_are_read_again_after_each_decision_and_when_one_begins() {
+    fn cache_expires_on_new_decision_or_scheduled_policy() {
         let kept = |decision: Option<&str>, until| Kept {
             url: String::new(),
             decision: decision.map(str::to_owned),

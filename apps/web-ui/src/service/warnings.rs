@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn too_few_recovery_shares_are_a_warning() {
+    fn warns_about_too_few_recovery_shares() {
         let member = |status: &str| {
             let member = json!({
                 "memberId": "a", "certificate": "", "memberData": null, "recoveryRole": "Participant", "status": status,
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn issuers_without_keys_or_audiences_are_a_warning() {
+    fn warns_about_issuers_without_keys_or_audiences() {
         let issuer = |keys: &[&str], audiences: &[&str]| Trusted {
             name: "https://a".into(),
             keys: keys.iter().map(|key| (*key).to_owned()).collect(),

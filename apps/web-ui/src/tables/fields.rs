@@ -490,7 +490,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_describes_itself_and_its_rows_fit() {
+    fn inferred_description_accepts_all_rows() {
         let table = fields().table("ada").unwrap();
         assert_eq!(table.data, "ada/patienten_2025");
         assert_eq!((table.person.kind, &table.rows), (PersonKind::Email, &Rows::One));
@@ -500,7 +500,7 @@ mod tests {
     }
 
     #[test]
-    fn form_proposes_the_description_and_warnings_of_the_command_line() {
+    fn form_suggests_same_description_and_warnings_as_cli() {
         let found = guess(file().as_bytes(), u64::MAX, None).unwrap();
         let table = fields().table("ada").unwrap();
         assert_eq!(Some(&table), found.table("ada/patienten_2025", "privacy").as_ref());
@@ -511,7 +511,7 @@ mod tests {
     }
 
     #[test]
-    fn words_counted_by_another_person_column_are_discarded() {
+    fn choices_from_other_person_column_are_discarded() {
         for (counted_by, words) in [("0", "Selten"), ("2", "Herz\nLunge\nother"), ("", "Herz\nLunge\nother")] {
             let mut fields = fields();
             fields.fill(&form(&[
@@ -527,7 +527,7 @@ mod tests {
     }
 
     #[test]
-    fn the_form_is_read_as_it_was_typed() {
+    fn submitted_fields_determine_description() {
         let mut fields = fields();
         fields.fill(&form(&[
             ("name", "patients"),
@@ -560,7 +560,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_name_the_column_and_what_to_do() {
+    fn validation_errors_identify_field_and_fix() {
         for (typed, says) in [
             (("name", "1. Quartal"), "Start with a letter"),
             (("most-2", "viele"), "Alter: \"viele\" is not a whole number"),
@@ -582,7 +582,7 @@ mod tests {
     }
 
     #[test]
-    fn days_that_can_be_read_in_two_ways_are_asked_for() {
+    fn form_asks_for_format_of_ambiguous_dates() {
         let rows: String = (1001..1050).map(|id| format!("{id},03/04/2025\n")).collect();
         let file = format!("id,day\n{rows}");
         let mut fields = TableFields::new(&guess(file.as_bytes(), u64::MAX, None).unwrap(), "a.csv", &[]);
@@ -601,7 +601,7 @@ mod tests {
     }
 
     #[test]
-    fn guessed_person_column_is_the_first_doubt() {
+    fn guessed_person_column_is_first_warning() {
         let rows: String = (1001..1050).map(|id| format!("{id},heart\n")).collect();
         let found = guess(format!("id,ward\n{rows}").as_bytes(), u64::MAX, None).unwrap();
         let doubts = TableFields::new(&found, "a.csv", &[]).doubts(&[]);
@@ -612,7 +612,7 @@ mod tests {
     }
 
     #[test]
-    fn doubts_are_said_before_the_signature() {
+    fn warnings_are_reported_before_signing() {
         assert_eq!(fields().doubts(&[]), [""; 0]);
         // Using the ward as the person column gives many rows per "person".
         let mut fields = fields_by(Some("Station"));

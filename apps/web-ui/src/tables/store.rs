@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn each_version_has_a_key_of_its_own() {
+    fn each_version_has_own_key() {
         let folder = tempfile::tempdir().unwrap();
         let store = Store {
             folder: folder.path().to_owned(),
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_does_not_fit_leaves_no_file() {
+    fn mismatched_value_leaves_no_file() {
         let folder = tempfile::tempdir().unwrap();
         let store = Store {
             folder: folder.path().to_owned(),

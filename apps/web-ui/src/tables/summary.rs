@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_is_described_in_a_sentence() {
+    fn table_is_summarised_in_one_sentence() {
         assert_eq!(
             in_words(&table()).0,
             "people identified by email, several rows each; ward: <bdi>&#60;b&#62;heart&#60;/b&#62;</bdi> or <bdi>lungs</bdi>; \
@@ -191,13 +191,13 @@ mod tests {
     }
 
     #[test]
-    fn widest_range_of_another_member_does_not_overflow() {
+    fn full_i64_range_does_not_overflow() {
         let column = json!({"type": "integer", "least": i64::MIN, "most": i64::MAX});
         assert_eq!(value(&serde_json::from_value(column).unwrap(), 50), "-1");
     }
 
     #[test]
-    fn made_up_rows_fit_their_description() {
+    fn synthetic_rows_match_description() {
         let rows = made_up(&table());
         assert_eq!(rows.len(), 5);
         assert_eq!(rows[0], ["ann@mail.example", "<b>heart</b>", "w7", "8", "2025-08-21"]);

@@ -320,7 +320,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn waiting_files_are_encrypted_and_end_with_their_use() {
+    fn pending_uploads_are_encrypted_and_deleted_after_use() {
         let directory = tempfile::tempdir().unwrap();
         let files = WaitingFiles::default();
         let texts = ["a", "ab", "abc", "abcd", "abcde"];

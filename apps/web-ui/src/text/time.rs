@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_name_the_exact_moment() {
+    fn time_elements_carry_exact_timestamp() {
         let this = Timestamp::now().as_second();
         let old = 1_700_000_000;
         assert!(moment(this).0.contains(">today, "), "{}", moment(this).0);
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_contract_has_one_last_day() {
+    fn contract_end_is_formatted_in_utc() {
         let end = |text: &str| last_day(parse(text).unwrap()).0;
         assert_eq!(
             end("2027-07-01T00:00:00Z"),

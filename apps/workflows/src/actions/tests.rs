@@ -12,7 +12,7 @@ fn say(actions: &[(&str, Value)]) -> String {
 
 /// A misspelt argument name in a template would be rendered as `?` in every proposal.
 #[test]
-fn phrases_name_arguments_that_their_actions_take() {
+fn phrase_templates_use_only_valid_action_arguments() {
     let rules: String = sandbox::DEFAULT_CONSTITUTION_FILES
         .iter()
         .filter(|(file, _)| *file != "actions.js")
@@ -35,7 +35,7 @@ fn phrases_name_arguments_that_their_actions_take() {
 }
 
 #[test]
-fn display_wording_keeps_the_arguments_of_a_shipped_phrase() {
+fn display_wording_keeps_arguments_of_default_phrase() {
     let shipped: Vec<&String> = protocol::shipped_actions()
         .values()
         .flat_map(|action| action.phrase.all().iter().chain(&action.replaces))
@@ -51,7 +51,7 @@ fn display_wording_keeps_the_arguments_of_a_shipped_phrase() {
 }
 
 #[test]
-fn two_actions_replace_the_same_value() {
+fn actions_overwriting_same_value_are_detected() {
     let action = |name: &str, arguments| Action::new(name, arguments);
     let set = action("set_ca_cert_bundle", json!({"name": "roots", "cert_bundle": "PEM"}));
     let remove = action("remove_ca_cert_bundle", json!({"name": "roots"}));
@@ -69,7 +69,7 @@ fn two_actions_replace_the_same_value() {
 }
 
 #[test]
-fn a_request_names_its_subject() {
+fn request_phrase_includes_action_subject() {
     for (name, args, phrase) in [
         (
             "remove_member",
@@ -125,7 +125,7 @@ fn a_request_names_its_subject() {
 }
 
 #[test]
-fn several_actions_are_summarized() {
+fn several_actions_are_summarised() {
     let of = |id: &str| json!({"contractId": id});
     assert_eq!(
         say(&[
@@ -163,14 +163,14 @@ fn several_actions_are_summarized() {
 }
 
 #[test]
-fn a_time_that_is_none_is_a_text_of_its_party() {
+fn invalid_time_is_treated_as_party_supplied_name() {
     let action = Action::new("extend_contract", json!({"contractId": "a", "validUntil": "noon"}));
     let phrase = request(&[action], &Names::default());
     assert_eq!(phrase.parts().last(), Some(&crate::Part::Name("noon".into())));
 }
 
 #[test]
-fn names_of_parties_are_parts_of_their_own() {
+fn party_supplied_names_are_separate_truncated_parts() {
     let action = Action::new("set_contract", json!({"contractId": "x".repeat(100)}));
     let phrase = request(&[action], &Names::default()).capitalized();
     let name = format!("{}…", "x".repeat(60));

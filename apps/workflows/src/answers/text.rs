@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn sums_are_found_wherever_the_clean_room_reads_them() {
+    fn sum_detection_matches_clean_room_tokenisation() {
         let has_sum = |text: &str| with_text(text, |text| text.has_sum());
         for end in "\n\r\u{b}\u{c}\u{1c}\u{1d}\u{1e}\u{85}\u{2028}\u{2029}".chars() {
             assert!(
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn row_cuts_are_those_of_the_columns_that_a_question_can_read() {
+    fn row_limits_cover_every_readable_column() {
         let claims = json!({
             "data": "birch/claims", "budget": "privacy", "person": {"column": "email", "kind": "email"},
             "rows": "several", "mostRows": 30,
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_question_reads_the_tables_of_its_own_values_only() {
+    fn question_tables_depend_only_on_chosen_values() {
         let values = json!({"line": "by first sales.day"});
         let parameters = json!({"line": {"type": "text", "choices": ["by claims", "by first sales.day"]}});
         let text = AnalysisText::new("people in patients\n$line", parameters.as_object().unwrap());

@@ -41,7 +41,7 @@ fn warnings(state: &ServiceState, actions: &[Action]) -> String {
 }
 
 #[test]
-fn open_malformed_and_misspelt_policies_get_warnings() {
+fn permissive_malformed_and_misspelt_policies_get_warnings() {
     let of = |claims| warnings(&ServiceState::default(), &[policy("add", "snp-caci", claims)]);
     assert!(of(json!({HOST_DATA: [ALLOW_ALL]})).contains("any program"));
     assert!(of(json!({HOST_DATA: ["ABC"]})).contains("64 hexadecimal digits"));
@@ -52,7 +52,7 @@ fn open_malformed_and_misspelt_policies_get_warnings() {
 }
 
 #[test]
-fn the_resulting_policy_is_checked() {
+fn resulting_policy_is_checked() {
     let digest = json!({HOST_DATA: ["ab".repeat(32)]});
     let state = with_policy(json!({HOST_DATA: ["ab".repeat(32)], "x-ms-sevsnpvm-is-debuggable": [false]}));
     assert!(warnings(&state, &[policy("remove", "snp-caci", digest.clone())]).contains("any program"));
@@ -67,7 +67,7 @@ fn the_resulting_policy_is_checked() {
 }
 
 #[test]
-fn only_additions_make_an_unsound_policy_an_error() {
+fn unsound_policy_is_error_only_when_claims_are_added() {
     let errors = |state: &ServiceState, action| found(state, &[action], Severity::Error);
     let registers = json!({"pcr4": ["a", "b"]});
     let added = policy("add", "snp-cvm", registers.clone());
@@ -79,7 +79,7 @@ fn only_additions_make_an_unsound_policy_an_error() {
 }
 
 #[test]
-fn a_replacement_reports_the_scheduled_one_that_it_cancels() {
+fn policy_replacement_warns_about_cancelled_schedule() {
     let state = ServiceState {
         next_policies: [("trial".to_owned(), record(json!({"from": "2099-06-30T00:00:00Z"})))].into(),
         ..ServiceState::default()
@@ -98,7 +98,7 @@ fn a_replacement_reports_the_scheduled_one_that_it_cancels() {
 }
 
 #[test]
-fn an_issuer_without_audiences_gets_a_warning() {
+fn issuer_without_audiences_gets_warning() {
     let issuer = || Action::new("set_jwt_issuer", json!({"issuer": "i"}));
     let audiences = |list: &[&str]| Action::new("set_jwt_issuer_audiences", json!({"issuer": "i", "audiences": list}));
     let new = ServiceState::default();
@@ -122,7 +122,7 @@ fn an_issuer_without_audiences_gets_a_warning() {
 }
 
 #[test]
-fn a_server_certificate_that_is_a_ca_gets_a_warning() {
+fn server_certificate_that_is_also_ca_gets_warning() {
     let of = |bundle: &str| {
         let action = Action::new("set_ca_cert_bundle", json!({"name": "roots", "cert_bundle": bundle}));
         warnings(&ServiceState::default(), &[action])
@@ -136,7 +136,7 @@ fn a_server_certificate_that_is_a_ca_gets_a_warning() {
 }
 
 #[test]
-fn only_a_lower_recovery_threshold_gets_a_warning() {
+fn only_lowering_recovery_threshold_gets_warning() {
     let state = ServiceState {
         recovery_threshold: 3,
         ..ServiceState::default()
@@ -149,7 +149,7 @@ fn only_a_lower_recovery_threshold_gets_a_warning() {
 }
 
 #[test]
-fn a_new_member_with_the_name_or_a_key_of_another_gets_a_warning() {
+fn new_member_with_duplicate_name_or_key_gets_warning() {
     let [key, other_key] = [(); 2].map(|()| SigningKey::generate(Curve::P256).unwrap());
     let certificate = |key, from| self_signed(key, "uni", &[], Validity { from, days: 1 }).unwrap();
     let (known, renewed, other) = (

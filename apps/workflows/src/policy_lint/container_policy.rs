@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn host_data_does_not_depend_on_the_form_of_the_policy() {
+    fn host_data_is_independent_of_policy_encoding() {
         let base64 = STANDARD.encode(POLICY);
         let lines: Vec<&str> = base64
             .as_bytes()
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn a_printed_policy_is_the_one_that_machines_get() {
+    fn printed_policy_is_restored_to_deployed_form() {
         let machine = generated(r#"[{"command":["/app","a \" b: [c, d]\\"],"env":[]},{"layers":["ab"]}]"#);
         let pretty = generated(
             "[\n  {\n    \"command\": [\n      \"/app\",\n      \"a \\\" b: [c, d]\\\\\"\n    ],\n    \"env\": []\n  },\n  {\n    \"layers\": [\n      \"ab\"\n    ]\n  }\n]",
@@ -405,7 +405,7 @@ mod tests {
 
     #[test]
     #[ignore = "needs ../shared/testdata/deployment/aci-minimal"]
-    fn the_published_sample_is_read() {
+    fn published_azure_sample_is_parsed() {
         let printed = std::fs::read("../../../shared/testdata/deployment/aci-minimal/policy.rego").unwrap();
         let machine = String::from_utf8(printed.clone()).unwrap();
         assert_eq!(host_data(&printed), digest(machine.trim_end()));
@@ -425,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_that_allows_everything_is_recognised() {
+    fn allow_all_policy_is_recognised() {
         let is_open = |policy: &str| ContainerPolicy::find(policy.as_bytes()).unwrap().is_open;
         assert!(is_open(
             "package policy\n\ncreate_container := {\"allowed\": true, \"env_list\": null}\n"
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_policy_is_explained() {
+    fn missing_policy_error_explains_cause() {
         let other = STANDARD.encode("package other\n");
         for (text, says) in [
             (String::new(), "does not contain a container policy"),

@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn d15_claim_lists_match_the_constitution() {
+    fn d15_claim_lists_match_constitution() {
         let voted = voted_claims();
         assert_eq!(voted.len(), EvidenceKind::of_policies().count());
         for kind in EvidenceKind::of_policies() {
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_belongs_to_one_kind() {
+    fn each_claim_belongs_to_exactly_one_kind() {
         for (kind, claims) in voted_claims() {
             for claim in claims {
                 let kinds: Vec<&str> = EvidenceKind::all()

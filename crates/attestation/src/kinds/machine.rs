@@ -263,7 +263,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn registers_are_named_by_their_numbers() {
+    fn register_parsing_requires_canonical_index_and_digest() {
         let zeros = base64([0; 32]);
         let zeros = zeros.as_str().unwrap();
         let pcrs = |name: &str, value: &str| register((&name.to_owned(), &value.to_owned()));
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn all_claims_about_the_paravisor_can_be_voted() {
+    fn all_paravisor_claims_are_allowed_in_policies() {
         assert!(PARAVISOR.iter().all(|claim| KIND.has(claim)));
     }
 }

@@ -3,7 +3,7 @@ use serde_json::json;
 use super::*;
 
 #[test]
-fn the_api_description_lists_the_kinds_that_clean_rooms_present() {
+fn openapi_schema_lists_clean_room_evidence_kinds() {
     let components = include_str!("../../../../service/node/src/api/openapi/components.json");
     let components: Value = serde_json::from_str(components).unwrap();
     let listed = &components["schemas"]["Evidence"]["properties"]["platform"]["enum"];
@@ -12,7 +12,7 @@ fn the_api_description_lists_the_kinds_that_clean_rooms_present() {
 }
 
 #[test]
-fn platform_and_statements_count_in_their_order() {
+fn identity_depends_on_platform_and_statement_order() {
     let all = [
         identity(Platform::SnpCaci, &[[1; 32], [2; 32]]),
         identity(Platform::SnpCaci, &[[2; 32], [1; 32]]),
@@ -30,7 +30,7 @@ fn found(json: &Value) -> String {
 }
 
 #[test]
-fn errors_name_the_invalid_member() {
+fn errors_identify_invalid_field() {
     let container = |name: &str, value: Value| {
         let mut json = json!({"evidence": "AA==", "endorsements": "AA=="});
         json[name] = value;
@@ -55,7 +55,7 @@ fn errors_name_the_invalid_member() {
 }
 
 #[test]
-fn shapes_without_a_platform() {
+fn malformed_documents_without_platform_are_rejected() {
     for (json, expected) in [
         (json!([]), "not an object"),
         (json!({}), "missing field `evidence`"),
@@ -75,7 +75,7 @@ fn shapes_without_a_platform() {
 }
 
 #[test]
-fn an_unprotected_node_says_three_things() {
+fn virtual_evidence_fields_are_parsed_and_validated() {
     let json = |host_data: &str, report_data: &[u8]| json!({"measurement": "m", "host_data": host_data, "report_data": BASE64_STANDARD.encode(report_data)});
     let read = |json: &Value| Document::from_json(json.to_string().as_bytes());
     let expected = Virtual {
@@ -92,7 +92,7 @@ fn an_unprotected_node_says_three_things() {
 }
 
 #[test]
-fn a_member_is_named_once() {
+fn duplicate_json_fields_are_rejected() {
     for text in [
         r#"{"evidence":"AA==","endorsements":"AA==","evidence":"AA=="}"#,
         r#"{"evidence":"AA==","endorsements":"AA==","other":1,"other":2}"#,
@@ -109,7 +109,7 @@ fn a_member_is_named_once() {
 }
 
 #[test]
-fn a_platform_takes_its_own_evidence_only() {
+fn platform_rejects_evidence_from_other_platforms() {
     use crate::Platform::{SnpCaci, SnpCvm, Virtual};
     let container = json!({"evidence": "AA==", "endorsements": ""});
     assert!(Document::of_platform(SnpCaci, container.clone()).is_ok());
@@ -118,7 +118,7 @@ fn a_platform_takes_its_own_evidence_only() {
 }
 
 #[test]
-fn a_document_has_a_bound() {
+fn document_size_is_limited() {
     let json = |bytes: usize| format!("{{\"x\":\"{}\"}}", "a".repeat(bytes - 8));
     let found = |bytes| Document::from_json(json(bytes).as_bytes()).unwrap_err().found;
     assert!(found(256 * 1024 + 1).contains("262145 bytes"));

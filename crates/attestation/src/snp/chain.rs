@@ -369,7 +369,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn models_belong_to_families() {
+    fn cpuid_models_map_to_families() {
         for (family, model, expected) in [
             (0x19, 0x01, Some(Family::Milan)),
             (0x19, 0x0f, Some(Family::Milan)),
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn products_belong_to_families() {
+    fn product_names_map_to_families() {
         let made = |product| {
             Family::ALL
                 .into_iter()

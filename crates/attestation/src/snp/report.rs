@@ -461,7 +461,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bits() {
+    fn guest_policy_decodes_flags_and_checks_reserved_bits() {
         let azure = GuestPolicy(0x3001f);
         assert_eq!(
             (azure.abi(), azure.smt(), azure.debug(), azure.migration_agent()),
@@ -478,7 +478,7 @@ mod tests {
     }
 
     #[test]
-    fn the_layout_depends_on_the_family() {
+    fn tcb_layout_depends_on_family() {
         let text = |family| Tcb::from_hex(family, "db18000000000004").unwrap().to_string();
         assert_eq!(text(Family::Milan), "boot_loader 4, tee 0, snp 24, microcode 219");
         assert_eq!(text(Family::Genoa), text(Family::Milan));
@@ -502,7 +502,7 @@ mod tests {
     }
 
     #[test]
-    fn another_family_is_never_enough() {
+    fn tcb_of_other_family_never_meets_minimum() {
         let tcb = |family| Tcb::new(family, [9; 8]);
         assert!(!tcb(Family::Turin).is_at_least(Tcb::new(Family::Milan, [0; 8])));
         assert!(tcb(Family::Turin).is_at_least(tcb(Family::Turin)));
@@ -516,7 +516,7 @@ mod tests {
         }
 
         #[test]
-        fn one_older_component_is_too_old(mut bytes: [u8; 8], at in 0..4_usize) {
+        fn single_older_component_fails_minimum(mut bytes: [u8; 8], at in 0..4_usize) {
             let at = [0, 1, 6, 7][at];
             let minimum = Tcb::new(Family::Milan, bytes);
             prop_assert!(minimum.is_at_least(minimum));

@@ -17,7 +17,7 @@ use crate::{
 };
 
 #[test]
-fn a_certificate_of_the_attestation_key_is_a_certificate() {
+fn malformed_aik_certificate_is_rejected() {
     for der in [vec![0x30, 0], vec![0x05, 0, 0, 0], vec![0x30]] {
         let found = refused_machine(&machine(), |changed| changed.aik_certificate = Some(der.clone()));
         assert_eq!(found, Some(Check::AikCertificate), "{der:?}");
@@ -25,7 +25,7 @@ fn a_certificate_of_the_attestation_key_is_a_certificate() {
 }
 
 #[test]
-fn a_key_of_the_runtime_claims_has_all_its_members() {
+fn runtime_claims_key_requires_all_jwk_fields() {
     let key = |change: &dyn Fn(&mut Value)| {
         let mut claims: Value = {
             let evidence = machine();
@@ -65,7 +65,7 @@ fn truncated_quotes_are_rejected() {
 }
 
 #[test]
-fn percent_signs_need_two_digits() {
+fn percent_decode_requires_two_hex_digits() {
     for text in ["%", "%4", "%4g", "a%", "%%41"] {
         assert_eq!(did::percent_decode(text), None, "{text}");
     }
@@ -73,7 +73,7 @@ fn percent_signs_need_two_digits() {
 }
 
 #[test]
-fn parts_of_a_machine_are_in_base64() {
+fn cvm_evidence_fields_must_be_base64() {
     let read = |name: &str| {
         let mut evidence = json!({"tpmQuote": "", "hclReport": "", "snpReport": "", "aikCert": "", "pcrs": {}});
         let mut nonce = json!("");
@@ -159,7 +159,7 @@ fn of_version_two(one: &Certificate, issuer: &SigningKey) -> Certificate {
 }
 
 #[test]
-fn certificates_are_of_version_three() {
+fn non_v3_certificate_is_rejected() {
     let mut maker = Maker::new();
     assert!(maker.verify().is_ok());
     let older = of_version_two(&maker.chain[0].certificate, &maker.chain[1].key);
@@ -180,14 +180,14 @@ fn of_another_kind(issuer: &Authority, params: rcgen::CertificateParams) -> Cert
 }
 
 #[test]
-fn a_signer_has_a_key_of_a_known_kind() {
+fn uvm_signer_with_unsupported_key_type_is_rejected() {
     let mut maker = Maker::new();
     maker.chain[0].certificate = of_another_kind(&maker.chain[1], signer());
     assert_eq!(maker.verify().err(), Some(Check::UvmSignature));
 }
 
 #[test]
-fn a_chip_has_a_key_of_a_known_kind() {
+fn chip_with_unsupported_key_type_is_rejected() {
     let maker = forge::Maker::of(Family::Milan);
     let (root, intermediate, chip) = maker.authorities();
     let other = of_another_kind(&intermediate, chip.params().clone());
@@ -202,7 +202,7 @@ fn a_chip_has_a_key_of_a_known_kind() {
 }
 
 #[test]
-fn a_certificate_of_a_chip_has_one_common_name() {
+fn chip_certificate_requires_single_common_name() {
     let common_name = DnType::CustomDnType(vec![2, 5, 4, 3]);
     let chain = |change: &dyn Fn(&mut rcgen::CertificateParams)| {
         let (root, intermediate, chip) = forge::Maker::of(Family::Milan).authorities();
@@ -249,7 +249,7 @@ fn amd_extensions_must_be_der() {
 }
 
 #[test]
-fn a_missing_extension_is_reported() {
+fn missing_amd_extension_is_reported() {
     let without = forge::Maker::of(Family::Milan)
         .with(&[2], None)
         .make()
@@ -262,7 +262,7 @@ fn a_missing_extension_is_reported() {
 }
 
 #[test]
-fn a_root_allows_as_many_authorities_as_there_are() {
+fn root_with_zero_path_length_can_issue_signer() {
     let root = Authority::root("root", 0);
     let signer = root.issue(signer());
     let mut maker = Maker::with_chain(vec![signer, root]);
@@ -271,7 +271,7 @@ fn a_root_allows_as_many_authorities_as_there_are() {
 }
 
 #[test]
-fn the_kind_of_the_signing_key_is_reported() {
+fn rejection_reports_signing_key_type() {
     let rejection = |number: u8| {
         let mut report = forge::report(Family::Milan);
         report[0x48] = number << 2;

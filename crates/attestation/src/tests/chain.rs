@@ -83,7 +83,7 @@ fn every_modified_certificate_is_rejected() {
 }
 
 #[test]
-fn a_replaced_key_is_refused() {
+fn certificate_with_modified_key_is_rejected() {
     let genuine = ders(&bare("genoa").chain);
     let certificates = crypto::certificates_from_pem(&bare("genoa").chain).unwrap();
     for (which, expected) in [
@@ -107,7 +107,7 @@ fn a_replaced_key_is_refused() {
 }
 
 #[test]
-fn every_order_and_number_of_certificates_but_one_is_refused() {
+fn wrong_certificate_order_or_count_is_rejected() {
     let genuine = split(&bare("genoa").chain);
     let [chip, intermediate, root] = [0, 1, 2].map(|at| genuine[at].as_str());
     for (certificates, expected) in [
@@ -143,7 +143,7 @@ fn every_order_and_number_of_certificates_but_one_is_refused() {
 }
 
 #[test]
-fn certificates_of_another_family_or_kind_of_key_are_refused() {
+fn chain_mixing_families_or_key_types_is_rejected() {
     let chains = ["genoa", "milan-v2", "turin", "vlek"]
         .map(|name| String::from_utf8(bytes(&format!("{name}/chain.pem"))).unwrap());
     for (from, other) in [(0, 1), (1, 2), (2, 0), (3, 1), (1, 3), (3, 0)] {
@@ -173,7 +173,7 @@ fn certificates_of_another_family_or_kind_of_key_are_refused() {
 }
 
 #[test]
-fn a_forged_root_with_amds_names_is_rejected() {
+fn forged_root_with_amd_names_is_rejected() {
     for family in Family::ALL {
         let chip = Maker::of(family).make();
         let pem: String = chip.certificates.iter().map(crypto::Certificate::to_pem).collect();
@@ -205,7 +205,7 @@ fn bytes_of(family: Family) -> String {
 }
 
 #[test]
-fn a_chain_is_certificates_and_nothing_else() {
+fn chain_with_non_certificate_content_is_rejected() {
     let genuine = bare("genoa").chain;
     let spaced = format!("\n{}\n\n", genuine.replace('\n', "\r\n"));
     assert!(of(&spaced).is_ok());
@@ -377,7 +377,7 @@ fn invalid_chip_certificates_are_rejected() {
 }
 
 #[test]
-fn chip_ids_of_another_length_do_not_match() {
+fn chip_id_of_wrong_length_is_rejected() {
     for bytes in [0, 63, 65] {
         let chip = Maker::of(Family::Milan).with(&[4], Some(&vec![0x11; bytes])).make();
         assert_eq!(
@@ -389,7 +389,7 @@ fn chip_ids_of_another_length_do_not_match() {
 }
 
 #[test]
-fn chip_ids_have_both_encodings_of_amd() {
+fn both_amd_chip_id_encodings_are_accepted() {
     for family in Family::ALL {
         let id = vec![0x11; family.chip_id_bytes()];
         let octets = [&[4, u8::try_from(id.len()).unwrap()], &id[..]].concat();
@@ -408,7 +408,7 @@ fn chip_ids_have_both_encodings_of_amd() {
 }
 
 #[test]
-fn the_chain_cache_is_keyed_by_certificates_and_evicts_the_oldest() {
+fn chain_cache_is_keyed_by_certificates_and_evicts_oldest() {
     let chains = ["genoa", "milan-v2", "vlek"].map(|name| bare(name).chain);
     let mut cache = ChainCache::new(2);
     assert!(cache.is_empty());

@@ -65,7 +65,7 @@ fn der(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
 }
 
 #[test]
-fn names_are_compared_by_their_kind() {
+fn name_constraints_match_according_to_name_type() {
     let mail_at = |base: &str| GeneralSubtree::Rfc822Name(base.into());
     let dns_at = |base: &str| GeneralSubtree::DnsName(base.into());
     let network = GeneralSubtree::IpAddress(CidrSubnet::V4([10, 0, 0, 0], [255, 0, 0, 0]));
@@ -93,7 +93,7 @@ fn names_are_compared_by_their_kind() {
 }
 
 #[test]
-fn constraints_of_uris_are_about_hosts() {
+fn uri_constraints_apply_to_host() {
     let permitted = |base: &str| {
         let subtrees = der(0xa0, &[&der(0x30, &[&der(0x86, &[base.as_bytes()])])]);
         let mut params = certifier("limited");
@@ -114,7 +114,7 @@ fn constraints_of_uris_are_about_hosts() {
 }
 
 #[test]
-fn constraints_hold_for_all_certificates_below_and_name_them() {
+fn constraints_cover_whole_chain_and_errors_identify_certificate() {
     let permitted = |name: &str| {
         let mut base = DistinguishedName::new();
         base.push(DnType::OrganizationName, name);
@@ -147,7 +147,7 @@ fn constraints_hold_for_all_certificates_below_and_name_them() {
 }
 
 #[test]
-fn unsupported_kinds_of_names_are_refused_only_where_they_are_limited() {
+fn unsupported_name_types_are_rejected_only_if_constrained() {
     let other = SanType::OtherName((vec![1, 2, 3], "x".into()));
     let subtrees = der(0xa0, &[&der(0x30, &[&der(0x88, &[&[0x2a, 3]])])]);
     let mut limited = certifier("limited");
@@ -160,7 +160,7 @@ fn unsupported_kinds_of_names_are_refused_only_where_they_are_limited() {
 }
 
 #[test]
-fn an_authority_can_require_policies_that_it_recognises() {
+fn ca_can_require_recognised_policies() {
     const A: &[u8] = &[6, 2, 0x2a, 3];
     const B: &[u8] = &[6, 2, 0x2a, 4];
     const ANY: &[u8] = &[6, 4, 0x55, 0x1d, 0x20, 0];

@@ -73,7 +73,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(600))]
 
     #[test]
-    fn bits_of_the_text(which in 0..3_usize, flips in prop::collection::vec((any::<usize>(), 0..8_u8), 1..4)) {
+    fn bit_flips_in_json_cannot_forge_claims(which in 0..3_usize, flips in prop::collection::vec((any::<usize>(), 0..8_u8), 1..4)) {
         let genuine = &GENUINE[which];
         let mut text = genuine.text.clone();
         flips.into_iter().for_each(|(at, bit)| flip(&mut text, at, bit));
@@ -83,7 +83,7 @@ proptest! {
     }
 
     #[test]
-    fn bits_of_the_parts(which in 0..3_usize, part in 0..6_usize, flips in prop::collection::vec((any::<usize>(), 0..8_u8), 1..4)) {
+    fn bit_flips_in_decoded_parts_cannot_forge_claims(which in 0..3_usize, part in 0..6_usize, flips in prop::collection::vec((any::<usize>(), 0..8_u8), 1..4)) {
         let genuine = &GENUINE[which];
         let mut document = genuine.document.clone();
         for (at, bit) in flips {
@@ -108,7 +108,7 @@ proptest! {
     }
 
     #[test]
-    fn parts_of_one_in_another(one in 0..2_usize, part in 0..3_u8) {
+    fn mixing_parts_of_two_documents_cannot_forge_claims(one in 0..2_usize, part in 0..3_u8) {
         let ours = &GENUINE[one];
         let other = &GENUINE[1 - one];
         let (Document::Caci(ours_parts), Document::Caci(theirs)) = (&ours.document, &other.document) else { panic!("containers") };

@@ -78,7 +78,7 @@ fn every_modified_endorsement_is_rejected() {
 }
 
 #[test]
-fn a_flipped_signature_of_each_certificate_is_refused() {
+fn corrupt_signature_on_any_certificate_is_rejected() {
     let message = genuine();
     for der in crypto::cose::Sign1::from_bytes(&message).unwrap().x5chain().unwrap() {
         let mut changed = message.clone();
@@ -88,7 +88,7 @@ fn a_flipped_signature_of_each_certificate_is_refused() {
 }
 
 #[test]
-fn the_endorsement_cache_is_keyed_by_the_exact_message() {
+fn endorsement_cache_is_keyed_by_exact_message() {
     let message = genuine();
     let mut cache = uvm::EndorsementCache::new(1);
     let mut judge = |message: &[u8]| cache.verify(message, &mut Trail::new());
@@ -126,7 +126,7 @@ fn unprotected_headers_are_ignored() {
 }
 
 #[test]
-fn an_endorsement_of_another_size_is_refused() {
+fn truncated_padded_or_oversized_endorsement_is_rejected() {
     let message = genuine();
     assert_eq!(verify(&[]), Err(Check::UvmFormat));
     for length in [1, message.len() / 2, message.len() - 1] {
@@ -143,7 +143,7 @@ fn an_endorsement_of_another_size_is_refused() {
 }
 
 #[test]
-fn another_launch_is_not_endorsed() {
+fn endorsement_of_different_measurement_is_rejected() {
     let mut other = bare("genoa");
     other.uvm_endorsements = Some(genuine());
     assert_eq!(refused(&other, |_| ()), Some(Check::UvmMeasurement));
@@ -151,7 +151,7 @@ fn another_launch_is_not_endorsed() {
 }
 
 #[test]
-fn d27_the_policy_decides_which_vendor_is_trusted() {
+fn d27_policy_decides_which_vendor_is_trusted() {
     let mut evidence = bare("genoa");
     let mut maker = Maker::new();
     maker.payload = payload(&hex::encode(&evidence.report[0x90..0xc0]), "103");
@@ -169,7 +169,7 @@ fn d27_the_policy_decides_which_vendor_is_trusted() {
 }
 
 #[test]
-fn headers_are_as_they_should_be() {
+fn endorsement_headers_are_validated() {
     let endorsement = Maker::new().verify().unwrap();
     assert_eq!(
         (
@@ -205,7 +205,7 @@ fn headers_are_as_they_should_be() {
 
 /// The feed length must be limited because the cache stores the feed and anyone can create an endorsement.
 #[test]
-fn the_name_of_a_product_line_has_a_bound() {
+fn feed_length_is_limited() {
     for (length, expected) in [(256, None), (257, Some(Check::UvmFormat))] {
         let maker = Maker {
             feed: Some("f".repeat(length).into()),
@@ -248,7 +248,7 @@ fn twice(maker: &Maker) -> Result<uvm::Endorsement, Check> {
 }
 
 #[test]
-fn payloads_are_json_with_a_measurement_and_a_version() {
+fn payload_must_be_json_with_measurement_and_version() {
     let valid = "ab".repeat(48);
     let twice = String::from_utf8(payload(&valid, "7"))
         .unwrap()
@@ -285,7 +285,7 @@ fn payloads_are_json_with_a_measurement_and_a_version() {
 }
 
 #[test]
-fn a_message_carries_its_payload_and_is_signed_by_its_signer() {
+fn missing_payload_or_wrong_signer_is_rejected() {
     let mut message = CoseSign1::from_tagged_slice(&Maker::new().sign()).unwrap();
     message.payload = None;
     assert_eq!(verify(&message.to_tagged_vec().unwrap()), Err(Check::UvmSignature));
@@ -298,7 +298,7 @@ fn a_message_carries_its_payload_and_is_signed_by_its_signer() {
 }
 
 #[test]
-fn chains_have_two_to_eight_certificates() {
+fn chain_must_have_two_to_eight_certificates() {
     let maker = Maker::new();
     let certificate = Value::Bytes(maker.chain[0].certificate.der().to_vec());
     for (what, chain) in [
@@ -333,7 +333,7 @@ fn chains_have_two_to_eight_certificates() {
 
 #[test]
 #[expect(clippy::too_many_lines, reason = "a table of cases")]
-fn every_certificate_may_be_issued_by_the_next() {
+fn each_issuer_must_be_allowed_to_issue_certificates() {
     let issuer = || authority("issuer", KeyUsagePurpose::KeyCertSign);
     let root = || Authority::root("root", 1);
     let unknown = |critical| {
@@ -471,7 +471,7 @@ fn every_certificate_may_be_issued_by_the_next() {
 }
 
 #[test]
-fn names_in_a_chain_follow_each_other() {
+fn issuer_names_must_match_along_chain() {
     let mut maker = Maker::new();
     // Replace the root so that its name no longer matches the issuer name in the certificate below it.
     let other = Authority::root("other", 1);
@@ -486,7 +486,7 @@ fn names_in_a_chain_follow_each_other() {
 }
 
 #[test]
-fn an_intermediate_authority_can_be_the_trust_anchor() {
+fn intermediate_ca_can_be_trust_anchor() {
     let mut maker = Maker::new();
     maker.iss = Some(maker.did(1, &format!("::eku:{USAGE}")).into());
     assert!(maker.verify().is_ok());

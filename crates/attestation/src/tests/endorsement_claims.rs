@@ -39,7 +39,7 @@ fn claims(maker: &mut Maker) -> &mut Vec<(Value, Value)> {
 
 #[test]
 #[ignore = "needs ../shared/testdata/attestation/uvm"]
-fn a_genuine_endorsement_with_claims_is_accepted() {
+fn genuine_cwt_endorsement_is_accepted() {
     let message = outside("uvm/uvm_0.2.10.cose");
     let endorsement = verify(&message).unwrap();
     assert_eq!(
@@ -70,7 +70,7 @@ fn modified_endorsement_with_claims_is_rejected() {
 }
 
 #[test]
-fn cwt_claims_name_issuer_feed_and_version() {
+fn cwt_claims_provide_issuer_feed_and_version() {
     let endorsement = maker().verify().unwrap();
     assert_eq!((endorsement.feed.as_str(), endorsement.svn.as_str()), ("feed", "104"));
     assert_eq!(endorsement.measurement, [0xab; 48]);
@@ -85,7 +85,7 @@ fn cwt_claims_name_issuer_feed_and_version() {
 }
 
 #[test]
-fn claims_and_payload_are_as_they_should_be() {
+fn cwt_claims_and_payload_are_validated() {
     for (what, change, check) in [
         (
             "no content type",
@@ -151,7 +151,7 @@ fn claims_and_payload_are_as_they_should_be() {
 }
 
 #[test]
-fn the_version_in_a_payload_is_text_or_a_number() {
+fn payload_version_can_be_string_or_number() {
     let measurement = "ab".repeat(48);
     for (svn, expected) in [
         ("\"7\"", Some("7")),

@@ -172,7 +172,7 @@ fn every_check_can_fail() {
 }
 
 #[test]
-fn every_check_has_a_name_and_a_meaning_of_its_own() {
+fn check_names_and_meanings_are_unique() {
     let names: BTreeSet<&str> = Check::ALL.iter().map(|check| check.name()).collect();
     let meanings: BTreeSet<&str> = Check::ALL.iter().map(|check| check.meaning()).collect();
     assert_eq!((names.len(), meanings.len()), (Check::ALL.len(), Check::ALL.len()));

@@ -9,7 +9,7 @@ use crate::{
 };
 
 #[test]
-fn reports_of_every_version_family_and_kind_of_key_are_accepted() {
+fn all_report_versions_families_and_key_types_are_accepted() {
     for (name, version, family, key, tcb, product) in [
         (
             "encryption",
@@ -66,7 +66,7 @@ fn reports_of_every_version_family_and_kind_of_key_are_accepted() {
 }
 
 #[test]
-fn a_chain_of_the_newest_family_is_accepted() {
+fn turin_chain_is_accepted() {
     let chain = Chain::verify(&String::from_utf8(bytes("turin/chain.pem")).unwrap(), &mut Trail::new()).unwrap();
     assert_eq!(
         (chain.family(), chain.key(), chain.product()),
@@ -75,7 +75,7 @@ fn a_chain_of_the_newest_family_is_accepted() {
 }
 
 #[test]
-fn the_claims_of_a_container_are_those_that_were_recorded() {
+fn container_claims_match_recorded_values() {
     let proven = verify(&Document::Caci(container("encryption"))).unwrap();
     let mut claims = proven.claims;
     let signature = ["signature-r", "signature-s"].map(|name| claims.remove(name).unwrap());
@@ -125,7 +125,7 @@ fn the_claims_of_a_container_are_those_that_were_recorded() {
 }
 
 #[test]
-fn the_claims_of_a_virtual_machine_are_its_registers() {
+fn cvm_claims_contain_pcrs_and_paravisor_claims() {
     let expected = json("cvm/encryption/attestation.json")["report"]["snpCvm"]["evidence"]["pcrs"].clone();
     let mut expected: Claims = expected
         .as_object()
@@ -159,7 +159,7 @@ fn the_claims_of_a_virtual_machine_are_its_registers() {
 /// The constitution must allow exactly the claims that the evidence provides, and containers and VMs must not share a
 /// claim name.
 #[test]
-fn d10_a_policy_names_the_claims_of_its_own_evidence() {
+fn d10_constitution_lists_exact_cvm_claims() {
     let rules = include_str!("../../../../constitution/policy.js");
     let (_, of_machines) = rules.split_once("\"snp-cvm\"").unwrap();
     let (of_machines, _) = of_machines.split_once("]);").unwrap();
@@ -176,7 +176,7 @@ fn d10_a_policy_names_the_claims_of_its_own_evidence() {
 }
 
 #[test]
-fn the_key_beside_the_evidence_is_bound() {
+fn evidence_binds_accompanying_public_key() {
     for name in CANNED {
         let document = Document::from_json(&bytes(name)).unwrap();
         let bound = verify(&document).unwrap().bound;
@@ -194,7 +194,7 @@ fn the_key_beside_the_evidence_is_bound() {
 }
 
 #[test]
-fn both_spellings_of_member_names_are_accepted() {
+fn both_field_naming_conventions_are_accepted() {
     let canned = |name: &str| json(name)["report"].take();
     let mut container = canned("caci/signing/attestation.json")["snpCACI"].take();
     let wire = json!({
@@ -219,7 +219,7 @@ fn assert_same(wire: &Value, platform: Platform, canned: &str) {
 }
 
 #[test]
-fn passed_checks_match_the_announced_ones() {
+fn passed_checks_match_declared_checks() {
     let mut documents: Vec<Document> = CANNED
         .iter()
         .map(|name| Document::from_json(&bytes(name)).unwrap())
@@ -243,7 +243,7 @@ fn passed_checks_match_the_announced_ones() {
 }
 
 #[test]
-fn d30_dates_of_certificates_do_not_matter() {
+fn d30_certificate_validity_dates_are_ignored() {
     let certificate = crypto::certificates_from_pem(&bare("vlek").chain).unwrap().remove(0);
     let message = container("encryption").uvm_endorsements.unwrap();
     let message = crypto::cose::Sign1::from_bytes(&message).unwrap();
@@ -255,7 +255,7 @@ fn d30_dates_of_certificates_do_not_matter() {
 }
 
 #[test]
-fn d16_registers_are_proven_whatever_their_order_in_the_json() {
+fn d16_pcr_order_in_json_does_not_matter() {
     let text = String::from_utf8(bytes("cvm/encryption/attestation.json")).unwrap();
     let mut json: Value = serde_json::from_str(&text).unwrap();
     let pcrs = &mut json["report"]["snpCvm"]["evidence"]["pcrs"];
@@ -309,7 +309,7 @@ fn report_fields_have_their_documented_offsets() {
 }
 
 #[test]
-fn a_minimum_of_the_firmware_is_compared_part_by_part() {
+fn minimum_tcb_is_compared_per_component() {
     let snp = verify(&Document::Caci(container("encryption"))).unwrap().snp.unwrap();
     let minimum = |hex| snp.check_minimum(crate::snp::Tcb::from_hex(Family::Milan, hex).unwrap());
     assert_eq!(minimum("db18000000000004"), Ok(()));

@@ -83,7 +83,7 @@ pub(super) fn provoke(check: Check) -> Rejection {
 }
 
 #[test]
-fn gpus_are_bound_to_the_key_or_the_nonce_of_their_machine() {
+fn gpu_report_is_bound_to_machine_key_or_nonce() {
     let gpu = gpu();
     let of = |nonce: &[u8; 32]| verify(&*machine(&[gpu.evidence(nonce).unwrap()]));
     for nonce in [quote_nonce_of(&REPORT_DATA), [7; 32]] {
@@ -109,7 +109,7 @@ fn gpus_are_bound_to_the_key_or_the_nonce_of_their_machine() {
 }
 
 #[test]
-fn a_device_counts_once() {
+fn duplicate_gpu_is_rejected() {
     let gpu = gpu();
     let reports = [(); 2].map(|()| gpu.evidence(&[7; 32]).unwrap());
     assert_eq!(verify(&*machine(&reports)).unwrap_err().check, Check::GpuChain);
@@ -118,7 +118,7 @@ fn a_device_counts_once() {
 }
 
 #[test]
-fn a_flipped_bit_of_a_report_is_refused_by_the_check_that_looks_at_it() {
+fn bit_flip_in_gpu_report_fails_corresponding_check() {
     let entry = gpu().evidence(&[7; 32]).unwrap();
     let length = BASE64_STANDARD
         .decode(entry["evidence"].as_str().unwrap())
@@ -140,7 +140,7 @@ fn a_flipped_bit_of_a_report_is_refused_by_the_check_that_looks_at_it() {
 }
 
 #[test]
-fn measurements_are_compared_with_the_published_ones() {
+fn measurements_are_compared_with_reference_values() {
     let gpu = gpu();
     let entry = gpu.evidence(&[7; 32]).unwrap();
     let claims = |references: &[String]| {
@@ -183,7 +183,7 @@ fn measurements_are_compared_with_the_published_ones() {
 }
 
 #[test]
-fn new_drivers_report_a_security_version_that_has_a_minimum() {
+fn reported_security_version_must_meet_minimum() {
     let mut gpu = gpu();
     for (version, result, differences) in [(2, "success", ""), (1, "fail", "4133")] {
         gpu.security_version = Some(version);
@@ -204,7 +204,7 @@ fn new_drivers_report_a_security_version_that_has_a_minimum() {
 }
 
 #[test]
-fn changed_reference_values_are_refused() {
+fn modified_reference_values_are_rejected() {
     let gpu = gpu();
     let entry = gpu.evidence(&[7; 32]).unwrap();
     let [driver, _] = gpu.references().unwrap();
@@ -225,7 +225,7 @@ fn changed_reference_values_are_refused() {
 
 #[test]
 #[ignore = "needs ../shared/testdata/attestation/nvidia"]
-fn genuine_measurements_are_the_published_ones() {
+fn genuine_measurements_match_reference_values() {
     let expected = outside("nvidia/expected.json");
     let expected: Value = serde_json::from_slice(&expected).unwrap();
     let read = |name: &str| String::from_utf8(outside(&format!("nvidia/{name}"))).unwrap();
@@ -255,7 +255,7 @@ fn genuine_measurements_are_the_published_ones() {
 }
 
 #[test]
-fn gpus_beside_machines_without_such_claims_are_refused() {
+fn gpus_are_rejected_for_evidence_kinds_without_gpu_claims() {
     let nitro = simulated::NitroMachine::new(NOW)
         .unwrap()
         .evidence(&REPORT_DATA)

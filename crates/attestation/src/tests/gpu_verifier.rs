@@ -66,7 +66,7 @@ fn changed(bytes: &[u8], end: usize, random: &mut Rng) -> Vec<u8> {
 
 #[test]
 #[ignore = "needs nv-local-gpu-verifier"]
-fn nvidia_s_verifier_says_the_same() {
+fn results_match_nvidia_verifier() {
     compare_verifiers(None);
 }
 

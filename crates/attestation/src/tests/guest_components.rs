@@ -50,7 +50,7 @@ fn number_pointers(value: &Value, pointer: &str) -> Vec<String> {
 }
 
 #[test]
-fn every_field_is_signed() {
+fn modified_field_or_missing_vcek_is_rejected() {
     for family in [Family::Genoa, Family::Turin] {
         let chip = forge::Maker::of(family).make();
         let mut report = forge::report(family);

@@ -22,7 +22,7 @@ fn recomputed(platform: &str, statements: &[&[u8]]) -> Digest {
 }
 
 #[test]
-fn d33_an_identity_is_what_was_signed() {
+fn d33_identity_is_digest_of_signed_parts() {
     let genoa = bare("genoa");
     assert_eq!(
         identity(Document::Caci(genoa.clone())),
@@ -45,7 +45,7 @@ fn d33_an_identity_is_what_was_signed() {
 }
 
 #[test]
-fn d33_the_same_container_in_other_bytes_has_the_same_identity() {
+fn d33_reencoded_container_evidence_keeps_identity() {
     let genuine = container("encryption");
     let same = |what: &str, change: &dyn Fn(&mut crate::Caci)| {
         let mut changed = genuine.clone();
@@ -78,7 +78,7 @@ fn d33_the_same_container_in_other_bytes_has_the_same_identity() {
 }
 
 #[test]
-fn d33_the_same_machine_in_other_bytes_has_the_same_identity() {
+fn d33_reencoded_cvm_evidence_keeps_identity() {
     let genuine = machine();
     let same = |what: &str, change: &dyn Fn(&mut crate::Cvm)| {
         let mut changed = genuine.clone();
@@ -104,7 +104,7 @@ fn d33_the_same_machine_in_other_bytes_has_the_same_identity() {
 }
 
 #[test]
-fn d33_other_evidence_has_another_identity() {
+fn d33_distinct_evidence_has_distinct_identity() {
     let mut unendorsed = container("encryption");
     unendorsed.uvm_endorsements = None;
     let documents = [
@@ -119,14 +119,14 @@ fn d33_other_evidence_has_another_identity() {
 }
 
 #[test]
-fn d33_each_quote_of_a_machine_has_its_own_identity() {
+fn d33_quotes_with_different_nonces_have_distinct_identity() {
     let quoted = |nonce: &[u8]| Own::asked(nonce).verify().unwrap().statement;
     assert_ne!(quoted(b"one"), quoted(b"other"));
     assert_eq!(quoted(b"one"), quoted(b"one"));
 }
 
 #[test]
-fn a_policy_says_which_paravisor_it_trusts() {
+fn policy_can_pin_trusted_paravisor() {
     let policy = |claims: serde_json::Value| Policy::from_json(claims.as_object().unwrap()).unwrap();
     let genuine = verify(&Document::Cvm(machine())).unwrap().claims;
     // Simulate a modified paravisor that runs on genuine hardware and reports the same PCR values.

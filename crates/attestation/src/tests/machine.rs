@@ -70,7 +70,7 @@ fn every_modified_quote_is_rejected() {
 }
 
 #[test]
-fn d16_registers_are_exactly_those_that_were_quoted() {
+fn d16_pcrs_must_match_quoted_pcrs_exactly() {
     let genuine = machine();
     let mut random = fastrand::Rng::with_seed(4);
     for number in 0..24 {
@@ -166,7 +166,7 @@ fn every_modified_hcl_report_is_rejected() {
 }
 
 #[test]
-fn the_report_beside_is_the_same_one() {
+fn separate_snp_report_must_match_embedded_report() {
     let genuine = machine();
     let other = bare("milan-v2").report;
     assert_eq!(
@@ -180,7 +180,7 @@ fn the_report_beside_is_the_same_one() {
 }
 
 #[test]
-fn the_certificate_of_the_attestation_key_is_for_that_key() {
+fn aik_certificate_must_match_attestation_key() {
     let genuine = machine();
     let change = |change: &dyn Fn(&mut Vec<u8>)| {
         refused_machine(&genuine, |changed| change(changed.aik_certificate.as_mut().unwrap()))
@@ -212,7 +212,7 @@ fn the_certificate_of_the_attestation_key_is_for_that_key() {
 }
 
 #[test]
-fn another_nonce_was_not_quoted() {
+fn nonce_must_match_quoted_nonce() {
     let genuine = machine();
     assert_eq!(
         refused_machine(&genuine, |changed| changed.nonce[0] ^= 1),
@@ -233,7 +233,7 @@ fn another_nonce_was_not_quoted() {
 }
 
 #[test]
-fn parts_of_a_machine_have_bounds() {
+fn cvm_evidence_parts_have_size_limits() {
     let genuine = machine();
     for (part, expected) in [
         (0, Check::QuoteFormat),
@@ -263,7 +263,7 @@ fn parts_of_a_machine_have_bounds() {
 }
 
 #[test]
-fn chains_of_others_are_not_the_machine_s() {
+fn chain_from_other_chip_is_rejected() {
     for (name, expected) in [
         ("genoa", Check::ChainFamily),
         ("milan-v2", Check::ChainChipId),
@@ -416,7 +416,7 @@ impl Own {
 
 /// A guest chooses the report data in the reports that it requests, so such reports could bind arbitrary claims.
 #[test]
-fn reports_requested_by_the_guest_are_rejected() {
+fn guest_requested_reports_are_rejected() {
     assert!(Own::new().verify().is_ok());
     for vmpl in 1..=3 {
         assert_eq!(
@@ -428,7 +428,7 @@ fn reports_requested_by_the_guest_are_rejected() {
 }
 
 #[test]
-fn runtime_claims_name_one_key() {
+fn runtime_claims_require_exactly_one_attestation_key() {
     let key = jwk("HCLAkPub");
     let n = key.split('"').nth(11).unwrap().to_owned();
     for (what, claims) in [
@@ -469,7 +469,7 @@ fn runtime_claims_name_one_key() {
 }
 
 #[test]
-fn d16_a_quote_selects_registers_of_one_bank() {
+fn d16_quote_must_select_pcrs_from_one_bank() {
     for (what, selection, expected) in [
         ("as it should be", &[0, 0, 0, 1, 0, 0x0b, 3, 1, 2, 0][..], None),
         ("a shorter map", &[0, 0, 0, 1, 0, 0x0b, 2, 1, 2], None),
@@ -573,7 +573,7 @@ fn malformed_quotes_are_rejected() {
 }
 
 #[test]
-fn another_key_s_quote_is_refused() {
+fn quote_signed_by_other_key_is_rejected() {
     let genuine = machine();
     let own = Own::new();
     assert_eq!(
@@ -596,7 +596,7 @@ fn another_key_s_quote_is_refused() {
 }
 
 #[test]
-fn user_data_binds_the_key_of_the_guest() {
+fn user_data_binds_guest_key() {
     let bound = verify(&Document::Cvm(machine())).unwrap().bound;
     let Bound::UserData {
         digits: Some(digits), ..

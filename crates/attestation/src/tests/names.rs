@@ -23,7 +23,7 @@ fn resolves(params: rcgen::CertificateParams, policies: &str) -> bool {
 }
 
 #[test]
-fn names_by_extended_key_usage() {
+fn did_resolves_by_extended_key_usage() {
     for (policies, resolved) in [
         ("::eku:1.3.6.1.4.1.311.76.59.1.2", true),
         ("::eku:1.3.6.1.4.1.311.76.59.1", false),
@@ -70,7 +70,7 @@ fn names_by_extended_key_usage() {
 }
 
 #[test]
-fn names_by_subject() {
+fn did_resolves_by_subject() {
     let mut params = named("a b");
     params
         .distinguished_name
@@ -114,7 +114,7 @@ fn names_by_subject() {
 }
 
 #[test]
-fn names_by_alternative_name_and_issuer_of_tokens() {
+fn did_resolves_by_alt_name_and_token_issuer() {
     let mut params = named("signer");
     params.subject_alt_names = vec![
         SanType::Rfc822Name("bob@example.com".try_into().unwrap()),

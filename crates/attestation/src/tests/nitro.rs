@@ -45,7 +45,7 @@ pub(super) fn provoke(check: Check) -> Rejection {
 }
 
 #[test]
-fn an_enclave_binds_a_key_in_its_user_data() {
+fn enclave_binds_key_in_user_data() {
     let user_data = report_data_of(b"key", Some(&[7; 32]));
     let proven = verify(&machine().evidence(&user_data).unwrap()).unwrap();
     assert_eq!(proven.bound.check_key_and_nonce(b"key", Some(&[7; 32])), Ok(()));
@@ -55,7 +55,7 @@ fn an_enclave_binds_a_key_in_its_user_data() {
 }
 
 #[test]
-fn a_nonce_binds_a_key_only_in_documents_without_one() {
+fn nonce_binds_key_only_if_document_has_no_public_key() {
     let mut machine = machine();
     machine.nonce = Some(report_data_of(b"key", None).to_vec());
     let check = |machine: &NitroMachine| {
@@ -68,7 +68,7 @@ fn a_nonce_binds_a_key_only_in_documents_without_one() {
 }
 
 #[test]
-fn every_flipped_bit_of_a_document_is_refused_by_the_check_that_looks_at_it() {
+fn bit_flip_in_document_fails_corresponding_check() {
     let genuine = machine().evidence(&[7; 64]).unwrap();
     let signature = genuine.document.len() - 96;
     for at in (0..genuine.document.len()).step_by(one_in(11)) {
@@ -86,7 +86,7 @@ fn every_flipped_bit_of_a_document_is_refused_by_the_check_that_looks_at_it() {
 
 #[test]
 #[ignore = "needs ../shared/testdata/attestation/nitro"]
-fn genuine_documents_verify_unless_their_enclave_is_in_debug_mode() {
+fn genuine_documents_verify_unless_in_debug_mode() {
     let expected = outside("nitro/expected.json");
     let expected: Value = serde_json::from_slice(&expected).unwrap();
     for (name, sample) in expected.as_object().unwrap() {

@@ -39,7 +39,7 @@ fn encodings(bytes: &[u8]) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn quotes_are_found_in_the_output_of_tools() {
+fn tdx_quotes_are_parsed_from_tool_output() {
     let machine = TdxMachine::new(NOW).unwrap();
     accept(machine.root());
     let evidence = machine.evidence(&[7; 64]).unwrap();
@@ -80,7 +80,7 @@ fn quotes_are_found_in_the_output_of_tools() {
 }
 
 #[test]
-fn documents_and_gpus_are_found_in_the_output_of_tools() {
+fn nitro_documents_and_gpu_reports_are_parsed_from_tool_output() {
     let machine = NitroMachine::new(NOW).unwrap();
     accept(machine.root());
     let document = machine.evidence(&[7; 64]).unwrap().document;
@@ -123,7 +123,7 @@ fn documents_and_gpus_are_found_in_the_output_of_tools() {
 }
 
 #[test]
-fn reports_have_their_certificates_in_any_form() {
+fn snp_certificates_are_accepted_in_any_format() {
     let genuine = samples::bare("genoa");
     let mut certificates = samples::split(&genuine.chain);
     let chip = crypto::Certificate::from_pem(&certificates[0]).unwrap();
@@ -158,7 +158,7 @@ fn reports_have_their_certificates_in_any_form() {
 }
 
 #[test]
-fn certificates_beside_a_report_and_zeros_after_it_are_recognised() {
+fn embedded_certificates_and_zero_padding_are_recognised() {
     let genuine = samples::bare("genoa");
     let chip = crypto::Certificate::from_pem(&samples::split(&genuine.chain)[0]).unwrap();
     let report = BASE64_STANDARD.encode(&genuine.report);
@@ -193,7 +193,7 @@ fn guest_machine(genuine: &Cvm) -> Value {
 }
 
 #[test]
-fn the_report_below_a_virtual_tpm_is_not_taken_for_the_machine() {
+fn incomplete_cvm_evidence_is_not_parsed_as_bare_report() {
     let mut request = samples::machine().to_json();
     request.as_object_mut().unwrap().remove("platformCertificates").unwrap();
     let request = request.to_string().into_bytes();
@@ -204,7 +204,7 @@ fn the_report_below_a_virtual_tpm_is_not_taken_for_the_machine() {
 }
 
 #[test]
-fn guest_components_describe_a_virtual_machine() {
+fn guest_components_evidence_verifies_as_cvm() {
     let genuine = samples::machine();
     let evidence = guest_machine(&genuine);
     let parsed = EvidenceKind::parse_raw(evidence.to_string().as_bytes(), None)

@@ -117,7 +117,7 @@ fn other_model(report: &[u8], model: u8) -> Check {
 }
 
 #[test]
-fn every_flipped_bit_is_rejected_by_the_check_of_its_field() {
+fn bit_flip_in_report_fails_check_for_its_field() {
     let mut random = fastrand::Rng::with_seed(1);
     for (number, (name, evidence)) in reports().into_iter().enumerate() {
         let ends = FIELDS[..47].iter().skip(1).map(|(_, first, _)| *first).chain([SIZE]);
@@ -144,7 +144,7 @@ fn every_flipped_bit_is_rejected_by_the_check_of_its_field() {
 }
 
 #[test]
-fn the_table_has_every_byte_once() {
+fn field_table_covers_every_byte_once() {
     let firsts: Vec<usize> = FIELDS[..47].iter().map(|(_, first, _)| *first).collect();
     assert!(firsts.is_sorted() && firsts[0] == 0 && firsts[46] < SIZE);
     for (name, first, check) in &FIELDS[47..] {
@@ -154,7 +154,7 @@ fn the_table_has_every_byte_once() {
 }
 
 #[test]
-fn reports_of_another_size_are_refused() {
+fn report_of_wrong_size_is_rejected() {
     let genuine = bare("genoa");
     for size in [0, 1, SIZE - 1, SIZE + 1, 2 * SIZE, 1 << 20] {
         assert_eq!(
@@ -173,7 +173,7 @@ fn reports_of_another_size_are_refused() {
 }
 
 #[test]
-fn another_machine_s_report_is_refused() {
+fn report_with_other_chip_chain_is_rejected() {
     let ours = bare("genoa");
     let other = bare("milan-v2");
     assert_eq!(
@@ -197,7 +197,7 @@ fn another_machine_s_report_is_refused() {
 }
 
 #[test]
-fn the_signature_of_another_report_of_the_same_chip_is_refused() {
+fn signature_from_other_report_of_same_chip_is_rejected() {
     let one = container("encryption");
     let other = container("signing");
     assert_ne!(one.report, other.report);
@@ -216,7 +216,7 @@ fn the_signature_of_another_report_of_the_same_chip_is_refused() {
 }
 
 #[test]
-fn a_version_of_the_firmware_that_was_not_endorsed_is_refused() {
+fn unendorsed_firmware_version_is_rejected() {
     let genuine = container("encryption");
     for (tcb, found) in [
         ("db18000000000004", None),
@@ -235,7 +235,7 @@ fn a_version_of_the_firmware_that_was_not_endorsed_is_refused() {
 }
 
 #[test]
-fn signatures_at_the_edge_of_the_curve_are_refused() {
+fn signature_with_boundary_scalars_is_rejected() {
     // The order of P-384, little-endian.
     let mut order =
         hex::decode("ffffffffffffffffffffffffffffffffffffffffffffffffc7634d81f4372ddf581a0db248b0a77aecec196accc52973")
@@ -255,7 +255,7 @@ fn signatures_at_the_edge_of_the_curve_are_refused() {
 /// Every ECDSA signature has a second valid form. AMD CPUs produce both forms, so both must be accepted, and the
 /// identity of evidence must not depend on the signature bytes or the signature claims.
 #[test]
-fn both_forms_of_a_signature_prove_the_same() {
+fn both_ecdsa_signature_forms_prove_same_claims() {
     let genuine = bare("genoa");
     let mut other = genuine.clone();
     negate(&mut other.report[0x2e8..0x318]);
@@ -280,7 +280,7 @@ pub(super) fn negate(number: &mut [u8]) {
 }
 
 #[test]
-fn reports_of_a_test_chip_pass_through_the_same_checks() {
+fn test_chip_reports_undergo_same_checks() {
     for family in Family::ALL {
         let chip = Maker::of(family).make();
         assert_eq!(chip.verify(&mut report(family)).unwrap().chain.family(), family);
@@ -311,7 +311,7 @@ fn reports_of_a_test_chip_pass_through_the_same_checks() {
 }
 
 #[test]
-fn a_host_may_mask_the_chip_id_but_not_the_signature() {
+fn masked_chip_id_still_requires_valid_signature() {
     let chip = Maker::of(Family::Milan).make();
     let mut hidden = report(Family::Milan);
     hidden[0x1a0..0x1e0].fill(0);
@@ -331,7 +331,7 @@ fn a_host_may_mask_the_chip_id_but_not_the_signature() {
 }
 
 #[test]
-fn a_vlek_is_valid_for_any_chip() {
+fn vlek_is_valid_for_any_chip() {
     let chip = Maker::lending(Family::Genoa).make();
     for id in [0, 0x11] {
         let mut report = report(Family::Genoa);
@@ -346,7 +346,7 @@ fn a_vlek_is_valid_for_any_chip() {
 
 proptest! {
     #[test]
-    fn no_report_of_random_bytes_is_taken(mut bytes in prop::collection::vec(any::<u8>(), SIZE), version in 2..6_u8) {
+    fn random_report_is_rejected(mut bytes in prop::collection::vec(any::<u8>(), SIZE), version in 2..6_u8) {
         let genuine = bare("genoa");
         prop_assert!(refused(&genuine, |changed| changed.report.clone_from(&bytes)).is_some());
         // Even with a valid version and algorithm, a later check must reject the report.

@@ -91,7 +91,7 @@ pub(super) fn provoke(wanted: Check) -> Rejection {
 }
 
 #[test]
-fn a_registered_release_says_what_its_maker_has_signed() {
+fn verified_statement_reports_what_publisher_signed() {
     let publisher = Publisher::new(NOW).unwrap();
     let [one, two, stranger] = ["one.example", "two.example", "x.example"].map(|name| Ledger::new(name, NOW).unwrap());
     for digest in [&[1; 32][..], &[2; 48], &[3; 64]] {
@@ -120,7 +120,7 @@ fn a_registered_release_says_what_its_maker_has_signed() {
 }
 
 #[test]
-fn certificates_can_be_unprotected_beside_a_protected_thumbprint() {
+fn unprotected_certificates_require_protected_thumbprint() {
     let publisher = Publisher::new(NOW).unwrap();
     let ledger = Ledger::new("ledger.example", NOW).unwrap();
     let trusted = trusting(&[&ledger]);
@@ -139,7 +139,7 @@ fn certificates_can_be_unprotected_beside_a_protected_thumbprint() {
 }
 
 #[test]
-fn makers_write_claims_in_several_forms() {
+fn claims_are_parsed_in_several_encodings() {
     let publisher = Publisher::new(NOW).unwrap();
     let read = |time: Cbor, versions: &[Cbor], critical: HeaderParameter| {
         let mut claims = publisher.claims(&publisher.issuer(), RELEASE);
@@ -187,7 +187,7 @@ fn makers_write_claims_in_several_forms() {
 /// Verification must cover every part of the message: the statement, its certificates, the receipt and the receipt's
 /// inclusion proof.
 #[test]
-fn a_flipped_byte_of_a_registered_release_is_refused() {
+fn corrupted_byte_in_registered_statement_is_rejected() {
     let publisher = Publisher::new(NOW).unwrap();
     let ledger = Ledger::new("ledger.example", NOW).unwrap();
     let trusted = trusting(&[&ledger]);
@@ -284,7 +284,7 @@ fn genuine_statements_verify_as_expected() {
 
 #[test]
 #[ignore = "needs ../shared/testdata/releases"]
-fn both_forms_of_hash_envelopes_have_the_digest() {
+fn digest_is_read_from_both_hash_envelope_formats() {
     let folder = samples();
     let digest = |name: &str| {
         let statement = Statement::from_bytes(&fs::read(folder.join(name)).unwrap()).unwrap();
@@ -297,7 +297,7 @@ fn both_forms_of_hash_envelopes_have_the_digest() {
 }
 
 #[test]
-fn keys_of_ledgers_are_read_in_all_their_forms() {
+fn ledger_keys_are_parsed_in_all_formats() {
     let ledger = Ledger::new("ledger.example", NOW).unwrap();
     let key = ledger.key();
     let jwk = key.to_jwk();
@@ -338,7 +338,7 @@ fn published_ledger_keys_are_parsed() {
 }
 
 #[test]
-fn a_statement_has_a_bound() {
+fn oversized_statement_is_rejected() {
     let why = Statement::from_bytes(&vec![0xd2; statement::MAX_BYTES + 1]).unwrap_err();
     assert!(why.found.contains("65537 bytes"), "{why}");
 }
@@ -355,7 +355,7 @@ fn software(kind: &EvidenceKind, bytes: usize) -> Claims {
 }
 
 #[test]
-fn a_policy_names_a_release_instead_of_the_digest_for_each_kind_of_machine() {
+fn policy_accepts_signed_version_instead_of_digest_for_each_kind() {
     let publisher = Publisher::new(NOW).unwrap();
     let ledger = Ledger::new("ledger.example", NOW).unwrap();
     let mut kinds = Vec::new();

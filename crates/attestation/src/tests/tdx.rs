@@ -98,7 +98,7 @@ pub(super) fn provoke(check: Check) -> Rejection {
 }
 
 #[test]
-fn a_simulated_quote_verifies_only_with_its_root() {
+fn simulated_quote_verifies_only_with_accepted_root() {
     let machine = machine(&CURRENT);
     let evidence = machine.evidence(&[7; 64]).unwrap();
     let (proven, passed) = verify(&evidence);
@@ -113,7 +113,7 @@ fn a_simulated_quote_verifies_only_with_its_root() {
 
 /// Every bit in the signed parts of a quote is covered by a signature. No later check relies on the unsigned bytes.
 #[test]
-fn every_flipped_bit_of_a_quote_is_refused_by_the_check_that_looks_at_it() {
+fn bit_flip_in_quote_fails_corresponding_check() {
     let machine = machine(&CURRENT);
     let genuine = machine.evidence(&[7; 64]).unwrap();
     let signed = 48 + 584;
@@ -135,7 +135,7 @@ fn every_flipped_bit_of_a_quote_is_refused_by_the_check_that_looks_at_it() {
 }
 
 #[test]
-fn every_changed_part_of_the_collateral_is_refused_by_its_check() {
+fn modified_collateral_fails_corresponding_check() {
     let genuine = machine(&CURRENT).evidence(&[7; 64]).unwrap();
     let flip_hex = |text: &str| {
         let mut bytes = hex::decode(text).unwrap();
@@ -168,7 +168,7 @@ fn every_changed_part_of_the_collateral_is_refused_by_its_check() {
 }
 
 #[test]
-fn collateral_of_other_tools_has_whole_responses_and_lists_in_text() {
+fn collateral_accepts_whole_responses_and_text_encoded_crls() {
     let genuine = machine(&CURRENT).evidence(&[7; 64]).unwrap();
     let ours = genuine.collateral.to_json();
     let text = |name: &str| ours[name].as_str().unwrap();
@@ -217,7 +217,7 @@ fn collateral_of_other_tools_has_whole_responses_and_lists_in_text() {
 }
 
 #[test]
-fn an_outdated_processor_is_refused_by_its_status() {
+fn policy_rejects_outdated_tcb_status() {
     let outdated = Judgement {
         status: "OutOfDate",
         advisories: &["INTEL-SA-00960", "INTEL-SA-00982"],
@@ -260,7 +260,7 @@ fn an_outdated_processor_is_refused_by_its_status() {
 /// results of an independent verifier.
 #[test]
 #[ignore = "needs ../shared/testdata/attestation/tdx"]
-fn genuine_quotes_have_the_expected_state() {
+fn genuine_quotes_have_expected_tcb_status() {
     let expected = outside("tdx/expected.json");
     let expected: Value = serde_json::from_slice(&expected).unwrap();
     let mut verified = 0;
@@ -370,7 +370,7 @@ fn azure_machine() -> Value {
 
 #[test]
 #[ignore = "needs ../shared/testdata/attestation/tdx"]
-fn a_genuine_virtual_machine_of_azure_verifies() {
+fn genuine_azure_tdx_vm_verifies() {
     let json = azure_machine();
     let verify = |json: &Value| {
         let evidence = EvidenceKind::parse_any(json.to_string().as_bytes()).unwrap();

@@ -38,7 +38,7 @@ pub(super) fn provoke(check: Check) -> Rejection {
 }
 
 #[test]
-fn a_policy_names_the_verifier_by_its_key() {
+fn policy_identifies_verifier_by_its_key() {
     let nonce = [5; 32];
     let bound = BASE64_STANDARD.encode(report_data_of(b"key", Some(&nonce)));
     let claims = json!({
@@ -76,7 +76,7 @@ fn a_policy_names_the_verifier_by_its_key() {
 }
 
 #[test]
-fn two_nonces_of_google_bind_a_key() {
+fn google_nonce_pair_binds_key() {
     let report_data = report_data_of(b"key", None);
     let (key, nonce) = report_data.split_at(32);
     let claims = json!({
@@ -90,7 +90,7 @@ fn two_nonces_of_google_bind_a_key() {
 }
 
 #[test]
-fn a_verifier_can_have_several_keys_of_one_name() {
+fn verifier_can_have_several_keys_with_same_id() {
     let genuine = token(&json!({"iat": 1_800_000_000.75}));
     let [other, own] =
         [token(&json!({"iat": 0})).keys, genuine.keys.clone()].map(|keys| keys.unwrap()["keys"][0].clone());
@@ -112,7 +112,7 @@ fn a_verifier_can_have_several_keys_of_one_name() {
 }
 
 #[test]
-fn unknown_extensions_are_refused() {
+fn unknown_critical_header_is_rejected() {
     let genuine = token(&json!({"iat": 1_800_000_000}));
     let (_, rest) = genuine.token.split_once('.').unwrap();
     let header = BASE64_URL_SAFE_NO_PAD.encode(br#"{"alg":"ES256","kid":"a","crit":["b64"],"b64":false}"#);
@@ -122,7 +122,7 @@ fn unknown_extensions_are_refused() {
 }
 
 #[test]
-fn every_changed_character_of_a_token_is_refused() {
+fn every_modified_token_character_is_rejected() {
     let genuine = token(&json!({"iat": 1_800_000_000, "dbgstat": "disabled"}));
     for at in 0..genuine.token.len() {
         let mut text = genuine.token.clone().into_bytes();
@@ -135,7 +135,7 @@ fn every_changed_character_of_a_token_is_refused() {
 
 #[test]
 #[ignore = "needs ../shared/testdata/attestation/verifier-tokens"]
-fn genuine_tokens_verify_with_the_keys_of_their_verifier() {
+fn genuine_tokens_verify_with_their_verifier_keys() {
     let expected = outside("verifier-tokens/expected.json");
     let expected: Value = serde_json::from_slice(&expected).unwrap();
     for (name, sample) in expected.as_object().unwrap() {

@@ -63,7 +63,7 @@ fn version_6_has_extended_firmware_versions() {
 }
 
 #[test]
-fn known_fields_of_a_later_version_are_checked() {
+fn known_fields_of_future_version_are_checked() {
     for family in Family::ALL {
         let chip = Maker::of(family).make();
         // Simulate new fields by setting bytes that are currently reserved.
@@ -100,7 +100,7 @@ fn known_fields_of_a_later_version_are_checked() {
 }
 
 #[test]
-fn a_policy_can_require_a_known_report_version() {
+fn policy_can_require_known_report_version() {
     let chip = Maker::of(Family::Turin).make();
     let wanted = serde_json::json!({ claims::CONTAINER_REPORT_KNOWN: [true] });
     let policy = Policy::from_json(wanted.as_object().unwrap()).unwrap();
@@ -112,7 +112,7 @@ fn a_policy_can_require_a_known_report_version() {
 }
 
 #[test]
-fn a_chip_secret_vcek_is_reported() {
+fn rejection_identifies_chip_secret_vcek() {
     let mut bytes = of_version(Family::Turin, 6, |bytes| bytes[0x48] = 2 << 2);
     let rejection = Maker::of(Family::Turin).make().verify(&mut bytes).unwrap_err();
     assert_eq!(rejection.check, Check::ReportSigningKey);
@@ -130,7 +130,7 @@ fn a_chip_secret_vcek_is_reported() {
 /// Uses a VLEK-signed report from another cloud provider.
 #[test]
 #[ignore = "needs ../shared/testdata/attestation/reports"]
-fn genuine_reports_from_elsewhere_are_accepted() {
+fn genuine_vlek_report_from_other_provider_is_accepted() {
     let (report, chip) = (outside("reports/vlek-report.bin"), outside("reports/vlek.der"));
     let mut chain = crypto::certificates_from_pem(&bare("vlek").chain).unwrap();
     chain[0] = Certificate::from_der(&chip).unwrap();

@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_file_has_a_path_and_an_audience() {
+    fn token_file_requires_path_and_audience() {
         let of = |text: &str| file(text).map(|(path, audience)| (path.display().to_string(), audience));
         assert_eq!(of("/t/a=api://X"), Ok(("/t/a".into(), "api://X".into())));
         assert_eq!(of("a=b=c"), Ok(("a".into(), "b=c".into())));

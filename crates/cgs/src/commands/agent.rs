@@ -254,7 +254,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_needs_a_port() {
+    fn listen_address_requires_ip_and_port() {
         assert_eq!(address("localhost:1"), Ok(SocketAddr::from(([127, 0, 0, 1], 1))));
         assert_eq!(address("0.0.0.0:80"), Ok(SocketAddr::from(([0, 0, 0, 0], 80))));
         for bad in ["localhost", "8290", "agent.example:8290", "127.0.0.1:70000"] {

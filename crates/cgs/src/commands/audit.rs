@@ -446,7 +446,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_name_selects_the_report_format() {
+    fn file_extension_selects_report_format() {
         assert!(file("a/report.html").is_ok() && file("report.JSON").is_ok() && file("entries.jsonl").is_ok());
         assert!(file("report.pdf").is_err() && file("report").is_err());
     }

@@ -169,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_without_key_usage_gets_a_warning() {
+    fn certificate_without_key_usage_triggers_warning() {
         let of = |certificate: Option<String>| {
             outdated(
                 "trial",

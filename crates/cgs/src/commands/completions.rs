@@ -433,7 +433,7 @@ mod tests {
     use crate::args::Cli;
 
     #[test]
-    fn members_are_completed_by_names_that_are_one_word() {
+    fn member_names_are_offered_only_if_shell_safe() {
         let member = |name: &str| {
             member_candidate(&Known {
                 id: "0123456789abcdef".into(),
@@ -473,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_expected_where_commands_take_them() {
+    fn name_arguments_map_to_name_kinds() {
         for (line, kind) in [
             ("contract show ", NameKind::Contracts),
             ("contract vote tr", NameKind::Contracts),
@@ -500,7 +500,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_left_to_the_shell_and_new_names_to_the_user() {
+    fn files_use_shell_completion_and_new_names_have_none() {
         for line in [
             "contract create trial --file ",
             "contract create trial -f ",
@@ -513,7 +513,7 @@ mod tests {
     }
 
     #[test]
-    fn descriptions_cannot_imitate_lines() {
+    fn descriptions_cannot_inject_lines_or_escapes() {
         let hostile = Candidate::new("ab", "x\nrm -rf\u{1b}[2K\u{202e}\tz");
         assert_eq!(hostile.line("--by="), "--by=ab\tx");
         assert_eq!(Candidate::new("ab", "x\u{1b}[2K\ty").line(""), "ab\tx\\u{1b}[2K\\ty");

@@ -250,7 +250,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_of_the_shipped_parts_is_the_shipped_constitution() {
+    fn directory_of_default_parts_equals_default_constitution() {
         let directory = tempfile::tempdir().unwrap();
         let file = |name: &str| directory.path().join(name);
         let read = || read(&[directory.path().to_owned()]);
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_concatenated_in_the_given_order() {
+    fn files_are_concatenated_in_given_order() {
         let directory = tempfile::tempdir().unwrap();
         let [one, two] = ["b.js", "a.js"].map(|name| directory.path().join(name));
         std::fs::write(&one, "1\n").unwrap();

@@ -345,7 +345,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_requirements_depend_on_the_settings_of_the_issuer() {
+    fn requirements_depend_on_issuer_settings() {
         let given = requirements("https://i.example/", None, &["api://cgs".into()]);
         assert!(
             given.contains("RS256 or ES256") && !given.contains("openid-configuration"),
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn an_application_of_entra_has_two_audiences() {
+    fn entra_issuer_suggests_both_audience_forms() {
         let entra = "https://login.microsoftonline.com/t/v2.0";
         let both = "cgs jwt-issuer set-audiences https://login.microsoftonline.com/t/v2.0";
         assert!(requirements(entra, None, &["api://4711".into()]).contains(&format!("{both} api://4711 4711 --vote")));

@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn periods_and_dates_are_starts() {
+    fn since_parses_durations_and_dates() {
         for (text, since) in [
             ("30m", Since::Ago(1800)),
             ("12h", Since::Ago(43200)),

@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn options_of_contracts_and_of_the_service_are_told_apart() {
+    fn contract_and_service_options_are_distinguished() {
         let check = |option: &str, contract: Option<&str>| {
             let one = OptionArgs {
                 option: option.into(),

@@ -413,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn earlier_questions_are_matched_by_content_and_not_by_id() {
+    fn previous_questions_match_by_content_not_id() {
         let parameters = question("", "Asked", 60).parameters;
         let derived = id_of("study.readmissions", &parameters);
         let mut questions = vec![question(&derived, "Answered", 40), question("a-failure", "Failed", 60)];
@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn values_get_the_types_of_their_places() {
+    fn values_are_parsed_by_parameter_type() {
         let typed = |values: &[&str]| {
             let values: Vec<String> = values.iter().map(ToString::to_string).collect();
             parameters(&document(), &values)
@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_question_has_the_same_id() {
+    fn identical_questions_get_same_id() {
         let id = |values: Value| id_of("study.readmissions", values.as_object().unwrap());
         assert_eq!(id(json!({ "youngest": 60 })), id(json!({ "youngest": 60 })));
         assert_ne!(id(json!({ "youngest": 60 })), id(json!({ "youngest": 61 })));

@@ -362,7 +362,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_read_up_to_the_limit_without_copies() {
+    fn file_is_read_up_to_limit_without_reallocation() {
         let whole = read_at_most(io::repeat(0).take(MAX)).unwrap().unwrap();
         assert_eq!((whole.len() as u64, whole.capacity() as u64), (MAX, MAX + 1));
         assert_eq!(read_at_most(io::repeat(0)).unwrap(), None);

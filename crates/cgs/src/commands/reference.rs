@@ -284,7 +284,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_page_has_all_limits_and_no_placeholder() {
+    fn limits_page_has_all_limits_and_no_placeholders() {
         for limit in node::limits::ALL {
             assert!(
                 LIMITS_TEXT.contains(&format!(": {}}}", limit.name)),
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_in_the_texts_of_the_manual_exist() {
+    fn commands_in_manual_exist() {
         let mut root = crate::args::Cli::command();
         root.build();
         let project = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");

@@ -353,7 +353,7 @@ mod tests {
     use crate::args::Cli;
 
     #[test]
-    fn values_that_are_encoded_twice_are_noticed() {
+    fn double_encoded_values_are_detected() {
         let key: Vec<u8> = (0..32).map(|at| 255 - at * 3).collect();
         let url = URL_SAFE_NO_PAD.encode(&key);
         let long = STANDARD.encode([&key[..30]; 5].concat());
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn secret_arguments_are_not_in_the_debug_output() {
+    fn secret_arguments_are_omitted_from_debug_output() {
         let cli = Cli::try_parse_from(["cgs", "secret", "put", "trial", "key", "--value", "hunter2"]).unwrap();
         assert!(!format!("{cli:?}").contains("hunter2"));
     }

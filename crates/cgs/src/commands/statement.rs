@@ -428,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn receipts_of_other_ledgers_stay() {
+    fn receipts_from_other_ledgers_are_preserved() {
         let [own, other] = [Curve::P384; 2].map(|curve| SigningKey::generate(curve).unwrap());
         let statement = sign_governance(&own, "k", "any", 1, None, b"digest").unwrap();
         let with = |receipts: &[Vec<u8>]| {
@@ -445,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn a_statement_that_does_not_verify_has_the_exit_code_of_receipts() {
+    fn invalid_statement_exits_with_proof_failed() {
         let key = SigningKey::generate(Curve::P384).unwrap();
         let period = Period { from: 0, until: DAY };
         let service = issue::authority(&key, "service", period, &issue::serial_from(&[1; 32])).unwrap();

@@ -250,7 +250,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_keeps_its_port() {
+    fn port_is_stable_per_directory() {
         let port = usual_port(Path::new("/profiles/ada/agent"));
         assert!((FIRST_PORT..FIRST_PORT + PORTS).contains(&port));
         assert_eq!(port, usual_port(Path::new("/profiles/ada/agent")));

@@ -407,7 +407,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn labels_are_names_with_values() {
+    fn label_requires_name_and_value() {
         assert_eq!(label_of("type:dataset").unwrap(), ("type", "dataset"));
         for bad in ["type", ":x", "x:", "a:b:c", "a:b,c:d"] {
             assert!(label_of(bad).unwrap_err().to_string().contains("NAME:VALUE"), "{bad}");

@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_slip_is_recognized() {
+    fn closest_name_tolerates_small_typos() {
         let names = ["trial", "diabetes-2027", "x"];
         for (typed, meant) in [
             ("trail", Some("trial")),

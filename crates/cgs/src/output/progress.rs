@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn the_percentage_is_at_most_100() {
+    fn percentage_is_capped_at_100() {
         assert_eq!([percent(0, 0), percent(5, 10), percent(11, 10)], [0, 50, 100]);
     }
 }

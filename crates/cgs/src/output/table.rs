@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_of_a_value_cannot_imitate_names() {
+    fn multiline_value_cannot_imitate_field_names() {
         let mut table = Table::pairs();
         table.pair("its text", "x\nverified:  yes\nyes:  bb");
         let shown = table.to_string();
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_are_aligned_and_lines_end_without_blanks() {
+    fn columns_are_aligned_without_trailing_spaces() {
         let mut table = Table::new(["ID", "STATE"]);
         table.row(["größer".into(), String::new()]);
         table.row(["x".into(), "Open".into()]);
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_fits_the_terminal() {
+    fn table_is_truncated_to_terminal_width() {
         let mut table = Table {
             width: Some(10),
             ..Table::new(["ID", "DATA"])

@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_private_key_is_not_replaced() {
+    fn pem_and_age_keys_are_not_overwritten() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("ada_privk.pem");
         for key in [
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn ambiguous_json_is_refused() {
+    fn ambiguous_json_is_rejected() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("proposal.json");
         let deep = "[".repeat(200);
@@ -399,7 +399,7 @@ mod tests {
 
     /// Editors on Windows may add a byte order mark or save as UTF-16.
     #[test]
-    fn the_encoding_of_a_file_does_not_change_its_document() {
+    fn file_encoding_does_not_affect_document() {
         let directory = tempfile::tempdir().unwrap();
         let source = |text: bool| Source {
             file: directory.path().join("contract.json"),
@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn yaml_is_kept_as_text_with_its_comments() {
+    fn yaml_is_stored_verbatim_with_comments() {
         let directory = tempfile::tempdir().unwrap();
         let source = |name: &str| Source {
             file: directory.path().join(name),
@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn private_keys_are_not_overwritten() {
+    fn text_and_binary_saves_preserve_private_key() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("ada_privk.pem");
         let key = "-----BEGIN PRIVATE KEY-----\nMIG2\n-----END PRIVATE KEY-----\n";
@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn empty_documents_are_refused() {
+    fn empty_documents_are_rejected() {
         let directory = tempfile::tempdir().unwrap();
         for (content, text, says) in [
             ("", true, "is empty"),
@@ -473,7 +473,7 @@ mod tests {
 
     /// Suggesting `--text` for malformed JSON would produce a contract whose text is invalid JSON.
     #[test]
-    fn the_text_option_is_suggested_only_for_plain_text() {
+    fn text_option_is_suggested_only_for_plain_text() {
         let directory = tempfile::tempdir().unwrap();
         for (name, content, hints) in [
             ("a.txt", "§ 1 Terms", true),

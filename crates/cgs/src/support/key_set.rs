@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_a_service_are_read_again() {
+    fn keys_from_service_round_trip() {
         let key = rsa("1");
         let public = KeyParts::from_jwk(&key).unwrap().to_pem().unwrap();
         let known = json!({ "keys": { "1": [{ "issuer": ISSUER, "publicKey": public }, { "issuer": "other" }] } });
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn other_documents_are_refused_with_a_hint() {
+    fn non_key_set_documents_are_rejected_with_hint() {
         assert!(read_value(&json!({"x": 1})).unwrap_err().contains("not a key set"));
         assert!(read_value(&json!([])).unwrap_err().contains("contains a list"));
         let document = json!({"issuer": ISSUER, "jwks_uri": "https://login.example/keys"});

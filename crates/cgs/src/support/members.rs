@@ -192,7 +192,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn members_are_found_by_name_id_or_its_beginning() {
+    fn members_are_found_by_name_id_or_id_prefix() {
         let people = people();
         assert_eq!(people.find("ada").unwrap().id, "aaaa1111");
         assert_eq!(people.find("aaaa2").unwrap().id, "aaaa2222");
@@ -234,7 +234,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn removed_fields_are_named() {
+    fn warning_lists_removed_fields() {
         let of = |now: Value, new: Value| removed_fields(&now, new.as_object().unwrap());
         let now = json!({"identifier": "ada", "isOperator": true, "tenantId": "t"});
         let warning = of(now.clone(), json!({"tenantId": "u"})).unwrap();

@@ -225,7 +225,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_incomplete_file_is_not_written() {
+    fn failed_write_leaves_no_file() {
         let directory = tempfile::tempdir().unwrap();
         let to = directory.path().join("out");
         let refused: Result<(), CliError> = write_new(&to, |output| {
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_without_room_is_refused_before_it_is_written() {
+    fn reservation_fails_early_without_disk_space() {
         let directory = tempfile::tempdir().unwrap();
         let to = directory.path().join("out");
         assert!(ReservedFile::new(&to, i64::MAX as u64).is_err());
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn an_incomplete_folder_is_not_made() {
+    fn failed_fill_leaves_no_directory() {
         let directory = tempfile::tempdir().unwrap();
         let to = directory.path().join("out");
         let work = Work::default();

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_yes_vote_needs_every_value() {
+    fn yes_vote_requires_every_personal_value() {
         assert!(data(&[]).require().is_ok() && data(&[("verified", Some("a"))]).require().is_ok());
         for (state, why) in [
             ("missing", "does not have the email of invitation"),
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn personal_data_in_the_clear_is_warned_about() {
+    fn plaintext_personal_data_triggers_warning() {
         let invite = |value: &str| {
             let claims = json!({"email": [value]});
             vec![Action::new(

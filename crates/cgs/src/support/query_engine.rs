@@ -246,7 +246,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_binary_has_the_program_and_its_pins() {
+    fn binary_embeds_engine_sources_and_pinned_requirements() {
         for path in [
             "answers/__main__.py",
             "answers/py.typed",

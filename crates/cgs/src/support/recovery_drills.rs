@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn as_many_as_needed_have_to_rehearse_each_year() {
+    fn threshold_of_holders_must_have_recent_drill() {
         let now = 500 * DAY;
         assert!(rehearsals([Some(now), Some(now - 400 * DAY), None]).are_enough(now));
         assert!(!rehearsals([Some(now), Some(now - 401 * DAY), None]).are_enough(now));
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn the_text_names_each_holder_once() {
+    fn summary_lists_each_holder_once() {
         let one = rehearsals([Some(0), None, None]);
         assert_eq!(one.text(), "ada on 1970-01-01; none yet for birch, cedar");
         assert_eq!(rehearsals([None; 3]).text(), "none yet for ada, birch, cedar");

@@ -37,7 +37,7 @@ mod tests {
     use crate::support::members::tests::people;
 
     #[test]
-    fn members_who_are_awaited_are_named() {
+    fn pending_confirmations_list_member_names() {
         let status = |awaited: &[&str]| {
             let statement = json!({
                 "counter": 1, "nonce": "", "previousRoot": "", "previousTransactionId": "2.1", "transactionId": "3.2",

@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn templates_and_policies_require_a_review_and_settings_do_not() {
+    fn templates_and_policies_require_review_unlike_settings() {
         let has = |name: &str, args: Value| has_text(&Action::new(name, args));
         for name in ["set_deployment_spec", "set_deployment_info", "set_clean_room_policy"] {
             assert!(has(name, json!({})), "{name}");

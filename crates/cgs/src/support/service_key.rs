@@ -205,7 +205,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_with_a_waiting_time_is_published_first() {
+    fn delayed_key_advises_publishing_first() {
         assert_eq!(describe(&json!({"reqId": "1", "kid": "k-1"})), "k-1");
         assert_eq!(describe(&json!({"requestId": "2"})), "2");
         let waits = describe(&json!({"reqId": "2", "kid": "k-2", "signsFrom": 1_700_000_000}));

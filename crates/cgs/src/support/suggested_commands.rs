@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn follow_up_commands_select_the_profile_of_the_caller() {
+    fn follow_up_commands_select_callers_profile() {
         let ada = FollowUp::new(None, Some("ada"));
         assert_eq!(
             ada.complete("First: cgs contract propose trial"),
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn follow_up_commands_name_the_profile_directory() {
+    fn follow_up_commands_include_profile_directory() {
         let elsewhere = FollowUp::new(Some(Path::new("my profiles")), None);
         assert_eq!(
             elsewhere.command("member list"),

@@ -269,7 +269,7 @@ mod tests {
     use crate::{error::Exit, support::members::tests::people};
 
     #[test]
-    fn terms_are_shown_in_words() {
+    fn terms_are_described_in_plain_text() {
         let terms = json!({
             "parties": ["aaaa1111", "bbbb"],
             "validUntil": "2027-06-30T00:00:00Z",
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_are_read_as_they_are_said() {
+    fn limits_parse_from_natural_phrases() {
         let people = people();
         let parse = |text: &str| parse_limit(text, Some("bbbb"), &people).unwrap();
         let of = |text: &str| {
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn budgets_are_read_as_they_are_shown() {
+    fn budgets_round_trip_through_display() {
         let people = people();
         for text in [
             "privacy of vitals-2025: 8.000",
@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn a_date_is_its_beginning() {
+    fn bare_date_means_midnight_utc() {
         assert_eq!(parse_moment("2027-06-30").unwrap().to_string(), "2027-06-30T00:00:00Z");
         assert_eq!(
             parse_moment("2027-06-30 12:30Z").unwrap().to_string(),
@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_is_in_the_future() {
+    fn expiry_must_be_in_future() {
         let error = check_end("2020-01-01").unwrap_err().to_string();
         assert!(error.contains("would expire at 2020-01-01 00:00 UTC"), "{error}");
         check_end("2999-12-31").unwrap();

@@ -41,7 +41,7 @@ fn with_policy() -> (tempfile::TempDir, Node, Person) {
 }
 
 #[test]
-fn a_party_goes_on_as_another_member() {
+fn contract_party_can_be_transferred_to_new_member() {
     let (_scratch, _node, person) = open_service();
     let ada = person.with_member("ada");
     person.write("trial.json", &json!({"purpose": "trial"}));
@@ -63,7 +63,7 @@ fn a_party_goes_on_as_another_member() {
 }
 
 #[test]
-fn consent_is_withdrawn_at_once_and_given_again() {
+fn consent_is_withdrawn_immediately_and_can_be_restored() {
     let (_scratch, node, person) = with_policy();
     let room = CleanRoom::of(&node);
     assert!(room.may_run("trial"));
@@ -91,7 +91,7 @@ fn consent_is_withdrawn_at_once_and_given_again() {
 }
 
 #[test]
-fn events_and_releases_are_listed_and_followed_over_a_restart() {
+fn events_and_releases_are_listed_and_followed_across_restart() {
     let (_scratch, mut node, person) = with_policy();
     assert!(
         person
@@ -148,7 +148,7 @@ fn events_and_releases_are_listed_and_followed_over_a_restart() {
 }
 
 #[test]
-fn keys_are_voted_made_and_published() {
+fn service_keys_are_enabled_generated_and_exported() {
     let (_scratch, node, person) = with_policy();
     let early = person.say("oidc export site").ended_with(1);
     assert!(early.contains("cgs oidc issuer set URL"), "{early}");
@@ -251,7 +251,7 @@ fn keys_are_voted_made_and_published() {
 }
 
 #[test]
-fn options_are_voted_on_and_off() {
+fn options_are_enabled_and_disabled_by_proposal() {
     let (_scratch, _node, person) = with_contract();
     assert_eq!(person.ask("option show logging --contract trial")["status"], "disabled");
     person.decide("option enable logging --contract trial");
@@ -330,7 +330,7 @@ fn ask_with_query_text_lists_the_approved_analyses() {
 }
 
 #[test]
-fn data_grant_lists_what_clean_rooms_still_need() {
+fn data_grant_lists_remaining_steps() {
     let (_scratch, _node, person) = open_service();
     person.write("trial.json", &json!({"purpose": "trial"}));
     person.ask("contract create trial --file trial.json");
@@ -353,7 +353,7 @@ fn data_grant_lists_what_clean_rooms_still_need() {
 }
 
 #[test]
-fn data_grant_warns_about_a_name_that_was_never_encrypted() {
+fn data_grant_warns_about_unknown_file_name() {
     let (_scratch, _node, person) = with_contract();
     fs::write(person.directory.join("patients.csv"), "row\n").unwrap();
     person.ask("data keygen");
@@ -380,7 +380,7 @@ impl Drop for ChildGuard {
 }
 
 #[test]
-fn data_open_after_a_withdrawal_exits_with_4_and_names_the_member() {
+fn data_open_after_withdrawal_exits_with_4_and_names_member() {
     let (_scratch, node, person) = with_policy();
     fs::write(person.directory.join("patients.csv"), "row\n").unwrap();
     for command in ["data keygen", "data encrypt patients.csv", "data grant trial patients"] {

@@ -53,7 +53,7 @@ fn outcomes(json: &Value) -> Vec<&str> {
 }
 
 #[test]
-fn genuine_evidence_of_every_shape_is_verified() {
+fn genuine_evidence_verifies_in_every_format() {
     let place = Place::new();
     let wire = {
         let mut canned: Value =
@@ -110,7 +110,7 @@ fn genuine_evidence_of_every_shape_is_verified() {
 }
 
 #[test]
-fn the_text_output_has_checks_processor_and_claims() {
+fn text_output_includes_checks_cpu_and_claims() {
     let place = Place::new();
     let evidence = genuine("caci/encryption/attestation.json");
     let brief = place.verify(&evidence).ended_with(0);
@@ -150,7 +150,7 @@ fn the_text_output_has_checks_processor_and_claims() {
 }
 
 #[test]
-fn the_collateral_of_a_quote_is_fetched() {
+fn tdx_quote_collateral_is_fetched() {
     let place = Place::new();
     let machine = attestation::simulated::TdxMachine::new(1_800_000_000).unwrap();
     let quote = hex::encode(machine.evidence(&[7; 64]).unwrap().quote) + "\n";
@@ -185,7 +185,7 @@ fn the_collateral_of_a_quote_is_fetched() {
 }
 
 #[test]
-fn a_check_that_fails_is_explained_and_the_others_are_not_reached() {
+fn failed_check_is_explained_and_stops_verification() {
     let place = Place::new();
     let mut report = fs::read(genuine("genoa/report.bin")).unwrap();
     report[0x50] ^= 1;
@@ -301,7 +301,7 @@ fn a_policy_is_explained_claim_by_claim() {
 }
 
 #[test]
-fn d16_the_registers_of_a_machine_are_compared_with_a_policy() {
+fn d16_cvm_pcrs_are_compared_with_policy() {
     let place = Place::new();
     let evidence = genuine("cvm/encryption/attestation.json");
     let canned: Value = serde_json::from_slice(&fs::read(&evidence).unwrap()).unwrap();
@@ -313,7 +313,7 @@ fn d16_the_registers_of_a_machine_are_compared_with_a_policy() {
 }
 
 #[test]
-fn a_key_is_bound_byte_for_byte() {
+fn key_binding_requires_exact_match() {
     let place = Place::new();
     let container = genuine("caci/encryption/attestation.json");
     let machine = genuine("cvm/encryption/attestation.json");

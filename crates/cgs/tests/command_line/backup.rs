@@ -18,7 +18,7 @@ fn new_chunk(me: &Person) {
 }
 
 #[test]
-fn a_backup_grows_with_the_ledger_and_verifies() {
+fn backup_is_incremental_and_verifies() {
     let (scratch, _node, me) = open_service();
     let first = me.ask("node backup copy");
     assert_eq!(
@@ -61,7 +61,7 @@ fn a_backup_grows_with_the_ledger_and_verifies() {
 }
 
 #[test]
-fn an_interrupted_download_is_resumed_or_begun_again() {
+fn interrupted_download_is_resumed_or_restarted() {
     let (scratch, _node, me) = open_service();
     new_chunk(&me);
     let name = |entry: fs::DirEntry| entry.file_name().into_string().unwrap();
@@ -92,7 +92,7 @@ fn an_interrupted_download_is_resumed_or_begun_again() {
 /// Damages the backup's first file and its last complete file in turn. Also covers backups made by older versions,
 /// which have no manifest.
 #[test]
-fn files_that_the_copy_has_lost_are_named_and_fetched_again() {
+fn damaged_backup_files_are_reported_and_refetched() {
     let (scratch, _node, me) = open_service();
     new_chunk(&me);
     new_chunk(&me);
@@ -140,7 +140,7 @@ fn files_that_the_copy_has_lost_are_named_and_fetched_again() {
 }
 
 #[test]
-fn a_damaged_node_is_blamed_only_if_the_copy_is_whole() {
+fn node_is_reported_damaged_only_if_backup_is_intact() {
     let (scratch, node, me) = open_service();
     new_chunk(&me);
     me.say("node backup copy").ended_with(0);
@@ -174,7 +174,7 @@ fn a_damaged_node_is_blamed_only_if_the_copy_is_whole() {
 }
 
 #[test]
-fn a_ledger_that_was_rolled_back_does_not_change_the_copy() {
+fn rolled_back_ledger_does_not_overwrite_backup() {
     let (scratch, mut node, me) = open_service();
     node.kill();
     let now = scratch.path().join("node");
@@ -202,7 +202,7 @@ fn a_ledger_that_was_rolled_back_does_not_change_the_copy() {
 }
 
 #[test]
-fn backups_are_for_members_and_for_directories_of_their_own() {
+fn backup_requires_membership_and_dedicated_directory() {
     let (_scratch, node, me) = open_service();
     let refused = me.say("node backup node").ended_with(1);
     assert!(refused.contains("Choose a different directory"), "{refused}");

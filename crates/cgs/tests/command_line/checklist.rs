@@ -48,7 +48,7 @@ fn check_guide(checklist: &str) {
 }
 
 #[test]
-fn every_printed_command_finds_its_entry() {
+fn checklist_commands_find_their_ledger_entries() {
     let scratch = tempfile::tempdir().unwrap();
     let person = Person::new(scratch.path(), "profiles");
     person.say("demo --dir demo --fast").ended_with(0);

@@ -60,7 +60,7 @@ impl Text {
 }
 
 #[test]
-fn members_agree_on_one_text() {
+fn members_apply_shared_consortium_file() {
     let (_scratch, node, founder) = open_service();
     let ada = founder.with_member("ada");
     let listed = founder.ask("member list");

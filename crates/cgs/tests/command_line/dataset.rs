@@ -51,7 +51,7 @@ fn age() -> PathBuf {
 }
 
 #[test]
-fn a_folder_is_encrypted_and_comes_back() {
+fn encrypted_directory_round_trips() {
     let (_scratch, person) = owner();
     let file = |name: &str| person.directory.join(name);
     assert_eq!(file("data.key").metadata().unwrap().permissions().mode() & 0o777, 0o600);
@@ -110,7 +110,7 @@ fn encrypted_folder_can_be_read_with_age_and_tar() {
 }
 
 #[test]
-fn a_file_goes_through_pipes_and_other_tools() {
+fn file_encryption_works_with_pipes_and_other_tools() {
     let (_scratch, person) = owner();
     let file = |name: &str| person.directory.join(name);
     fs::write(file("a.csv"), "row\n".repeat(50_000)).unwrap();
@@ -156,7 +156,7 @@ fn file_encrypted_by_age_can_be_decrypted() {
 }
 
 #[test]
-fn mistakes_are_explained_and_leave_nothing() {
+fn errors_are_explained_and_leave_no_files() {
     let (_scratch, person) = owner();
     let file = |name: &str| person.directory.join(name);
     fs::write(file("a.csv"), "row\n".repeat(50_000)).unwrap();
@@ -223,7 +223,7 @@ fn mistakes_are_explained_and_leave_nothing() {
 }
 
 #[test]
-fn describe_asks_for_the_person_column_and_publishes_no_rare_value() {
+fn describe_requires_person_column_and_omits_rare_values() {
     let (_scratch, person) = owner();
     let file = |name: &str| person.directory.join(name);
     let row = |visit: usize| match visit % 60 {

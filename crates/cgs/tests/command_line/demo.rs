@@ -26,7 +26,7 @@ use rustix::process::{Pid, Signal, kill_process};
 const LIMIT: Duration = Duration::from_secs(40);
 
 #[test]
-fn a_trial_of_a_program_ends_with_its_exit_code() {
+fn dev_exits_with_workload_exit_code() {
     let scratch = tempfile::tempdir().unwrap();
     let person = Person::new(scratch.path(), "profiles");
     let said = person.paste("cgs dev -- sh -c 'exit 7'").ended_with(7);
@@ -57,7 +57,7 @@ fn assert_in_order(said: &str, parts: &[&str]) {
 }
 
 #[test]
-fn the_demo_tells_its_story_on_one_screen() {
+fn demo_summary_fits_on_one_screen() {
     let scratch = tempfile::tempdir().unwrap();
     let said = watch(scratch.path(), &["demo"]);
     let story = [
@@ -122,7 +122,7 @@ fn the_verbose_demo_prints_all_steps_and_removes_its_files() {
 }
 
 #[test]
-fn a_demo_on_three_nodes_survives_the_loss_of_its_primary() {
+fn three_node_demo_survives_primary_failure() {
     let scratch = tempfile::tempdir().unwrap();
     let said = watch(scratch.path(), &["demo", "--nodes", "3", "--fast"]);
     let story = [
@@ -199,7 +199,7 @@ fn ask_printed_sidecar(said: &str) -> String {
 }
 
 #[test]
-fn the_kept_node_answers_the_printed_commands() {
+fn printed_commands_work_against_kept_node() {
     let scratch = tempfile::tempdir().unwrap();
     let person = Person::new(scratch.path(), "unused");
     let said = person.say("demo --dir demo --keep --fast").ended_with(0);

@@ -32,7 +32,7 @@ fn findings(person: &Person, line: &str, code: i32) -> Vec<String> {
 }
 
 #[test]
-fn a_generated_deployment_is_voted_and_a_changed_one_is_named() {
+fn generated_deployment_is_accepted_and_changes_are_reported() {
     let (_scratch, _node, founder) = open_service();
     fs::copy(locate_fixture("small.yaml"), founder.directory.join("trial.yaml")).unwrap();
     founder.say("contract create trial --file trial.yaml").ended_with(0);
@@ -125,7 +125,7 @@ fn write_releases(person: &Person) {
 }
 
 #[test]
-fn a_contract_in_plain_words_gets_the_clean_room_that_answers_questions() {
+fn plain_contract_generates_query_engine_deployment() {
     let (_scratch, _node, founder) = open_service();
     founder.write("study.json", &json!({"purpose": "count people"}));
     founder.say("contract create study --file study.json").ended_with(0);
@@ -178,7 +178,7 @@ fn a_contract_in_plain_words_gets_the_clean_room_that_answers_questions() {
 }
 
 #[test]
-fn mistakes_in_generation_say_what_to_do() {
+fn generate_errors_suggest_fix() {
     let (_scratch, _node, founder) = open_service();
     founder.write("trial.json", &json!({"purpose": "trial"}));
     founder.say("contract create trial --file trial.json").ended_with(0);
@@ -207,7 +207,7 @@ fn mistakes_in_generation_say_what_to_do() {
 }
 
 #[test]
-fn measured_pods_that_protect_nothing_or_give_no_evidence_have_a_warning() {
+fn measure_warns_about_insecure_or_unattestable_pods() {
     const PARAMETERS: &str = "io.katacontainers.config.hypervisor.kernel_params";
     let project = project();
     let scratch = tempfile::tempdir().unwrap();

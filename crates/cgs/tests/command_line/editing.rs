@@ -53,7 +53,7 @@ fn mode(path: &Path) -> u32 {
 }
 
 #[test]
-fn an_edited_draft_is_written_and_merged_with_a_concurrent_change() {
+fn edited_draft_is_merged_with_concurrent_change() {
     let (_scratch, _node, founder) = open_service();
     let ada = founder.with_member("ada");
     founder.write("c.json", &json!({"purpose": "trial", "rows": 10, "until": 2030}));
@@ -99,7 +99,7 @@ fn an_edited_draft_is_written_and_merged_with_a_concurrent_change() {
 }
 
 #[test]
-fn a_conflict_is_shown_in_the_editor_until_it_is_resolved() {
+fn conflict_is_shown_in_editor_until_resolved() {
     let (_scratch, _node, founder) = open_service();
     let ada = founder.with_member("ada");
     let rows = |rows: u32| json!({"purpose": "trial", "rows": rows});
@@ -151,7 +151,7 @@ fn a_conflict_is_shown_in_the_editor_until_it_is_resolved() {
 }
 
 #[test]
-fn a_failed_edit_changes_nothing_and_keeps_the_text() {
+fn failed_edit_writes_nothing_and_keeps_text() {
     let (_scratch, _node, founder) = open_service();
     founder.write("c.json", &json!({"a": 1}));
     founder.say("contract create trial --file c.json").ended_with(0);
@@ -173,7 +173,7 @@ fn a_failed_edit_changes_nothing_and_keeps_the_text() {
 }
 
 #[test]
-fn any_two_versions_are_compared_and_shown_with_their_authors() {
+fn versions_are_compared_and_listed_with_authors() {
     let (_scratch, _node, founder) = open_service();
     let ada = founder.with_member("ada");
     let mut versions = Vec::new();
@@ -258,7 +258,7 @@ fn any_two_versions_are_compared_and_shown_with_their_authors() {
 }
 
 #[test]
-fn an_update_is_merged_if_it_touches_other_places() {
+fn non_overlapping_update_is_merged() {
     let (_scratch, _node, founder) = open_service();
     let ada = founder.with_member("ada");
     founder.write("c.json", &json!({"rows": 10, "until": 2030}));

@@ -91,7 +91,7 @@ fn d42_a_member_acknowledges_exactly_the_assessed_state() {
 }
 
 #[test]
-fn d42_a_broken_promise_is_reported() {
+fn d42_mismatch_with_invitation_is_reported() {
     let (scratch, _node, founder) = open_service();
     let ada = invite(&founder, "ada");
     let path = scratch.path().join("ada.json");
@@ -122,7 +122,7 @@ fn d42_a_broken_promise_is_reported() {
 
 #[test]
 #[expect(clippy::too_many_lines, reason = "one story from the draft to the vote")]
-fn a_contract_is_amended_without_lost_updates_and_accepted_by_all() {
+fn contract_is_amended_without_lost_updates_and_accepted() {
     let (scratch, _node, founder) = open_service();
     let ada = invite(&founder, "ada");
     ada.say("service verify").ended_with(12);
@@ -245,7 +245,7 @@ fn a_contract_is_amended_without_lost_updates_and_accepted_by_all() {
 }
 
 #[test]
-fn receipts_and_ledger_are_proven_from_files_alone() {
+fn receipts_and_ledger_verify_offline() {
     let (scratch, mut node, founder) = open_service();
     write(scratch.path(), "first.json", &json!({"purpose": "trial"}));
     let first = founder
@@ -321,7 +321,7 @@ fn accepted(data: &Value) -> (tempfile::TempDir, Person) {
 const VERIFY: &str = "receipt verify --service-cert node/service_cert.pem";
 
 #[test]
-fn an_outsider_sees_what_was_accepted_and_by_whom() {
+fn receipt_shows_accepted_contract_and_voters() {
     let (_scratch, outsider) = accepted(&json!({"price": 10, "text": "gr\u{fc}n\u{1b}[2K"}));
     for file in ["proof.json", "proof.cose"] {
         let shown = outsider.say(&format!("{VERIFY} {file}")).ended_with(0);
@@ -348,7 +348,7 @@ fn an_outsider_sees_what_was_accepted_and_by_whom() {
 }
 
 #[test]
-fn changed_content_of_a_receipt_is_named() {
+fn tampered_receipt_content_is_reported() {
     let (scratch, outsider) = accepted(&json!({"price": 10, "text": "ten euros a day"}));
     let proof: Value = serde_json::from_slice(&fs::read(scratch.path().join("proof.json")).unwrap()).unwrap();
     let refused = |says: &str, change: &dyn Fn(&mut Value)| {

@@ -34,7 +34,7 @@ fn follow(person: &Person, options: &str, name: &str) {
 }
 
 #[test]
-fn follow_up_commands_use_the_profile_directory_of_the_caller() {
+fn follow_up_commands_use_callers_profile_directory() {
     let (_scratch, node, founder) = open_service();
     let stranger = Person::new(&founder.directory, "no profiles here");
     let options = "--profile-dir 'my profiles'";

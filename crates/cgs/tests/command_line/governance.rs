@@ -18,7 +18,7 @@ fn accepted_contract(founder: &Person) {
 }
 
 #[test]
-fn the_preview_of_a_proposal_shows_its_changes() {
+fn proposal_preview_shows_changes() {
     let (_scratch, _node, founder) = open_service();
     let ada = founder.with_member("ada");
     founder.write("data.json", &json!({"identifier": "ada", "department": "research"}));
@@ -90,7 +90,7 @@ fn the_preview_of_a_proposal_shows_its_changes() {
 }
 
 #[test]
-fn the_preview_of_a_failing_proposal_is_for_members_only() {
+fn failing_proposal_preview_is_members_only() {
     let (scratch, node, founder) = open_service();
     let _ada = founder.with_member("ada");
     let action = json!({"name": "set_member_data", "args": {"member_id": "ab".repeat(32), "member_data": {}}});
@@ -126,7 +126,7 @@ fn the_preview_of_a_failing_proposal_is_for_members_only() {
 }
 
 #[test]
-fn deployments_are_voted_for_accepted_contracts() {
+fn deployment_proposal_requires_accepted_contract() {
     let (_scratch, _node, founder) = open_service();
     founder.write("trial.json", &json!({"purpose": "trial"}));
     founder.write("template.json", &json!({"resources": [1, 2]}));
@@ -187,7 +187,7 @@ fn deployments_are_voted_for_accepted_contracts() {
 
 /// A vote cannot be changed, so the CLI must not send a ballot that would not be counted.
 #[test]
-fn a_ballot_that_fails_is_not_signed() {
+fn failing_ballot_script_is_not_signed() {
     let (_scratch, node, founder) = open_service();
     founder.write("data.json", &json!({"identifier": "member0"}));
     let proposed = founder.ask("member set-data member0 --data data.json");
@@ -216,7 +216,7 @@ fn a_ballot_that_fails_is_not_signed() {
 }
 
 #[test]
-fn users_come_and_go() {
+fn users_are_added_updated_and_removed() {
     let (_scratch, _node, founder) = open_service();
     assert!(founder.say("user list").ended_with(0).contains("cgs user add"));
     founder.say("member keygen analyst").ended_with(0);
@@ -283,7 +283,7 @@ fn members_are_removed_and_their_data_changed() {
 
 /// Without a warning, the later of two accepted proposals would silently overwrite the earlier one.
 #[test]
-fn open_proposals_for_the_same_value_are_reported() {
+fn conflicting_open_proposals_are_reported() {
     let (_scratch, _node, founder) = open_service();
     founder.say("member keygen root").ended_with(0);
     founder.write("data.json", &json!({"identifier": "member0"}));

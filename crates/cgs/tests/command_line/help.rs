@@ -7,7 +7,7 @@ use std::process::Command;
 use crate::support::{CGS, shell::run};
 
 #[test]
-fn the_help_groups_the_commands_and_says_where_to_start() {
+fn help_groups_commands_and_shows_where_to_start() {
     let expected = [
         "\nGet started:\n  demo ",
         "\nContracts:\n",
@@ -45,7 +45,7 @@ fn the_help_groups_the_commands_and_says_where_to_start() {
 
 /// `grep -m1` and `head` close the pipe early, which must not fail scripts that set `pipefail`.
 #[test]
-fn a_reader_may_leave_early() {
+fn closed_pipe_is_not_an_error() {
     let scratch = tempfile::tempdir().unwrap();
     let script = "set -o pipefail
         cgs member keygen ada

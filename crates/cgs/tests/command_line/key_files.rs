@@ -97,7 +97,7 @@ fn private_keys_never_leave_their_files() {
 }
 
 #[test]
-fn members_come_with_the_files_of_their_key_vault() {
+fn key_vault_exports_work_as_member_credentials() {
     let (_scratch, node, founder) = open_service();
     fs::write(founder.directory.join("passphrase"), "correct\n").unwrap();
     let with_passphrase = |person: &Person, line: &str| -> Output {
@@ -132,7 +132,7 @@ fn members_come_with_the_files_of_their_key_vault() {
 }
 
 #[test]
-fn a_full_disk_leaves_no_part_of_a_key_and_the_command_can_be_repeated() {
+fn keygen_on_full_disk_leaves_no_partial_file_and_can_be_retried() {
     let scratch = tempfile::tempdir().unwrap();
     let ada = Person::new(scratch.path(), "profiles");
     // Limit the file size so that the key fits but the certificate does not.
@@ -154,7 +154,7 @@ fn named_login(said: &str) -> &str {
 }
 
 #[test]
-fn a_profile_with_a_replaced_certificate_learns_of_the_new_one() {
+fn stale_profile_is_pointed_to_renewed_certificate() {
     let (_scratch, node, founder) = open_service();
     let agent = Person::new(&founder.directory, "agent");
     agent.say(&login("me", &node)).ended_with(0);
@@ -183,7 +183,7 @@ fn a_profile_with_a_replaced_certificate_learns_of_the_new_one() {
 }
 
 #[test]
-fn d43_a_member_joins_with_a_spare_key_and_replaces_it_when_it_is_lost() {
+fn d43_member_activates_with_spare_key_and_replaces_it_when_lost() {
     let (_scratch, node, founder) = open_service();
     founder.say("service verify").ended_with(12);
     let joined = founder.ask("member activate --spare");

@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::support::{Node, open_service};
 
 #[test]
-fn the_only_node_is_replaced_and_nothing_is_lost() {
+fn replacing_only_node_loses_no_data() {
     let (scratch, mut node, founder) = open_service();
     founder.write("trial.json", &json!({"purpose": "a trial"}));
     founder.say("contract create trial --file trial.json").ended_with(0);

@@ -17,7 +17,7 @@ fn person() -> (tempfile::TempDir, Person) {
 }
 
 #[test]
-fn the_help_has_a_tour_and_the_exit_codes() {
+fn help_includes_quickstart_and_exit_codes() {
     let (_scratch, person) = person();
     let help = person.say("--help").ended_with(0);
     for part in [
@@ -36,7 +36,7 @@ fn the_help_has_a_tour_and_the_exit_codes() {
 
 /// System services start without `HOME`.
 #[test]
-fn commands_without_a_profile_work_without_a_home_directory() {
+fn profileless_commands_work_without_home_directory() {
     let (_scratch, person) = person();
     let say = |arguments: &[&str]| {
         let mut command = person.command(arguments);
@@ -51,7 +51,7 @@ fn commands_without_a_profile_work_without_a_home_directory() {
 }
 
 #[test]
-fn a_sidecar_is_sought_before_a_long_file_is_read() {
+fn submit_checks_sidecar_before_reading_file() {
     let (_scratch, person) = person();
     let address = format!("127.0.0.1:{}", free_port());
     let submit = "cgs result submit /dev/zero --name zeros --summary none --to zeros.encrypted";
@@ -62,7 +62,7 @@ fn a_sidecar_is_sought_before_a_long_file_is_read() {
 }
 
 #[test]
-fn completions_have_all_commands() {
+fn completions_include_all_commands() {
     let (_scratch, person) = person();
     for (shell, part) in [
         ("bash", "complete --"),
@@ -84,7 +84,7 @@ fn completions_have_all_commands() {
 }
 
 #[test]
-fn there_is_a_manual_page_for_each_command() {
+fn every_command_has_man_page() {
     let (scratch, person) = person();
     person.say("man --dir manual").ended_with(0);
     let page = |name: &str| std::fs::read_to_string(scratch.path().join(format!("manual/{name}.1"))).unwrap();
@@ -111,7 +111,7 @@ fn there_is_a_manual_page_for_each_command() {
 }
 
 #[test]
-fn the_reference_is_current() {
+fn reference_pages_are_up_to_date() {
     let (_scratch, person) = person();
     for (page, file) in [("commands", "commands"), ("limits", "limits"), ("routes", "http-api")] {
         let file = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../docs/reference/{file}.md"));
@@ -122,7 +122,7 @@ fn the_reference_is_current() {
 }
 
 #[test]
-fn profiles_are_private_and_an_absent_service_is_reported() {
+fn profiles_are_private_and_unreachable_service_is_reported() {
     let (scratch, person) = person();
     person.say("member keygen ada").ended_with(0);
     person.say("member keygen srv").ended_with(0);
@@ -165,7 +165,7 @@ fn profiles_are_private_and_an_absent_service_is_reported() {
 }
 
 #[test]
-fn a_readable_private_key_gets_a_warning() {
+fn readable_private_key_triggers_warning() {
     let (scratch, person) = person();
     person.say("member keygen ada").ended_with(0);
     person.say("member keygen srv").ended_with(0);
@@ -177,7 +177,7 @@ fn a_readable_private_key_gets_a_warning() {
 }
 
 #[test]
-fn a_node_configuration_that_is_wrong_is_explained() {
+fn invalid_node_config_is_explained() {
     let (scratch, person) = person();
     person.say("node init here").ended_with(0);
     assert!(
@@ -200,7 +200,7 @@ fn a_node_configuration_that_is_wrong_is_explained() {
 }
 
 #[test]
-fn d03_no_service_starts_with_an_invalid_constitution() {
+fn d03_invalid_constitution_prevents_service_start() {
     let (scratch, person) = person();
     person.say("node init . --address 127.0.0.1:0").ended_with(0);
     person.say("member keygen member0 --encryption-key").ended_with(0);
@@ -218,7 +218,7 @@ fn d03_no_service_starts_with_an_invalid_constitution() {
 
 /// Without the reservation, clients with many connections could prevent a node from opening its next ledger file.
 #[test]
-fn a_node_reserves_open_files_for_its_ledger() {
+fn node_reserves_file_descriptors_for_ledger() {
     let (scratch, person) = person();
     person.say("node init . --address 127.0.0.1:0").ended_with(0);
     person.say("member keygen member0 --encryption-key").ended_with(0);

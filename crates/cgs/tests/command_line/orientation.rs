@@ -39,7 +39,7 @@ fn move_to_another_port(node: &mut Node) {
 }
 
 #[test]
-fn the_inbox_leads_from_an_open_proposal_to_the_vote() {
+fn inbox_leads_from_open_proposal_to_vote() {
     let (_scratch, node, founder) = open_service();
     let ada = founder.with_member("ada");
     assert!(ada.say("inbox").ended_with(0).contains("your inbox is empty"));
@@ -90,7 +90,7 @@ fn the_inbox_leads_from_an_open_proposal_to_the_vote() {
 }
 
 #[test]
-fn lists_begin_with_the_latest_change_and_name_its_author() {
+fn lists_show_latest_change_first_with_author() {
     let (_scratch, _node, founder) = open_service();
     let ada = founder.with_member("ada");
     founder.write("text.json", &json!({"purpose": "trial"}));
@@ -133,7 +133,7 @@ fn lists_begin_with_the_latest_change_and_name_its_author() {
 }
 
 #[test]
-fn an_invited_member_learns_the_steps_that_are_left() {
+fn invited_member_sees_remaining_steps() {
     let (_scratch, node, founder) = open_service();
     founder.say("member keygen ada").ended_with(0);
     founder.decide("member add ada --cert ada_cert.pem");
@@ -161,7 +161,7 @@ fn an_invited_member_learns_the_steps_that_are_left() {
 }
 
 #[test]
-fn a_profile_follows_a_moved_service_and_keeps_its_pin() {
+fn profile_follows_moved_service_and_keeps_pin() {
     let (scratch, mut node, person) = open_service();
     person.write("trial.json", &json!({"purpose": "trial"}));
     person.say("contract create trial --file trial.json").ended_with(0);
@@ -219,7 +219,7 @@ fn a_profile_follows_a_moved_service_and_keeps_its_pin() {
 }
 
 #[test]
-fn other_terminals_do_not_change_their_profile_silently() {
+fn default_profile_change_is_announced() {
     let (scratch, node, person) = open_service();
     let at = |address: &str, name: &str| {
         person.say(&format!(
@@ -282,7 +282,7 @@ fn empty_profile_variables_count_as_unset() {
 }
 
 #[test]
-fn a_vote_prints_its_actions_only_with_verbose() {
+fn vote_prints_actions_only_with_verbose() {
     let (_scratch, _node, founder) = open_service();
     let ada = founder.with_member("ada");
     founder.write("trial.json", &json!({"purpose": "sepsis research"}));
@@ -307,7 +307,7 @@ fn a_vote_prints_its_actions_only_with_verbose() {
 }
 
 #[test]
-fn a_vote_lists_the_actions_that_its_summary_omits() {
+fn vote_lists_actions_omitted_from_summary() {
     let (_scratch, _node, founder) = open_service();
     let actions = json!([
         {"name": "trigger_snapshot", "args": null},
@@ -323,7 +323,7 @@ fn a_vote_lists_the_actions_that_its_summary_omits() {
 }
 
 #[test]
-fn names_are_completed_also_when_the_service_is_silent() {
+fn completion_works_when_service_is_unresponsive() {
     let (_scratch, mut node, person) = open_service();
     person.write("trial.json", &json!({"purpose": "trial"}));
     for id in ["trial", "other"] {
@@ -357,7 +357,7 @@ fn names_are_completed_also_when_the_service_is_silent() {
 }
 
 #[test]
-fn a_configuration_is_checked_without_a_start() {
+fn node_check_validates_config_without_starting() {
     let (scratch, person) = offline();
     let written = person
         .say("node init here --founder ada --address 0.0.0.0:8080")

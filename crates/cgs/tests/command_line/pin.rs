@@ -32,7 +32,7 @@ fn replace(node: &Node, with: &Path) {
 }
 
 #[test]
-fn d31_a_resumed_service_extends_the_pin() {
+fn d31_resumed_service_advances_pin() {
     let (_scratch, mut node, person) = open_service();
     draft(&person, "before");
     let before = pinned(&person);
@@ -43,7 +43,7 @@ fn d31_a_resumed_service_extends_the_pin() {
 }
 
 #[test]
-fn a_damaged_pin_is_an_error_until_the_caller_gives_it_up() {
+fn damaged_pin_is_error_until_rollback_is_accepted() {
     let (_scratch, _node, person) = open_service();
     draft(&person, "first");
     fs::write(person.profiles.join("me/pin.json"), "{").unwrap();
@@ -53,7 +53,7 @@ fn a_damaged_pin_is_an_error_until_the_caller_gives_it_up() {
 }
 
 #[test]
-fn d31_a_rewound_service_is_refused_also_once_it_has_gone_past_the_pin() {
+fn d31_rolled_back_service_is_refused_even_past_pinned_seqno() {
     let (scratch, mut node, person) = open_service();
     draft(&person, "kept");
     node.kill();
@@ -92,7 +92,7 @@ fn d31_a_rewound_service_is_refused_also_once_it_has_gone_past_the_pin() {
 }
 
 #[test]
-fn d31_another_service_at_the_same_address_is_refused() {
+fn d31_different_service_at_same_address_is_refused() {
     let (_scratch, mut node, person) = open_service();
     node.kill();
     for name in ["ledger", "ledger.state"] {

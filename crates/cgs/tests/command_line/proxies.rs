@@ -68,7 +68,7 @@ fn behind(person: &Person, proxy: &str, line: &str) -> Finished {
 }
 
 #[test]
-fn a_service_is_reached_through_a_proxy() {
+fn service_is_reached_through_proxy() {
     let (_scratch, node, founder) = open_service();
     let (port, asked) = proxy(&node.url);
     let outside = "127.0.0.1:1";

@@ -56,7 +56,7 @@ fn prepare(founder: &Person) -> Person {
 }
 
 #[test]
-fn texts_of_all_kinds_are_read_before_they_are_signed() {
+fn every_text_kind_requires_review_before_signing() {
     let (_scratch, _node, founder) = open_service();
     let ada = prepare(&founder);
     for (line, shown) in [
@@ -88,7 +88,7 @@ fn texts_of_all_kinds_are_read_before_they_are_signed() {
 }
 
 #[test]
-fn the_unread_option_skips_the_review() {
+fn unread_option_skips_review() {
     let (_scratch, _node, founder) = open_service();
     let ada = prepare(&founder);
     let id = proposed(&founder, "constitution propose rules.js --vote");
@@ -132,7 +132,7 @@ fn settings_and_votes_against_require_no_review() {
 
 /// A review with one profile counts for the same user's other profiles, except for constitutions and contracts.
 #[test]
-fn a_review_counts_for_other_profiles_of_the_person() {
+fn review_counts_for_users_other_profiles() {
     let (_scratch, node, founder) = open_service();
     let ada = prepare(&founder);
     ada.say(&login("other", &node)).ended_with(0);

@@ -87,7 +87,7 @@ fn admit(node: &mut Node, me: &Person) {
 /// creates a new ledger secret that the departing node would not receive, and that node is needed until it has handed
 /// over.
 #[test]
-fn a_copy_that_has_started_again_takes_over_from_a_removed_primary() {
+fn restarted_backup_takes_over_from_removed_primary() {
     let (scratch, mut first, me) = open_service();
     let mut second = joined(scratch.path(), &first, &me);
     second.kill();
@@ -102,7 +102,7 @@ fn a_copy_that_has_started_again_takes_over_from_a_removed_primary() {
 
 /// The backup restarts first and runs alone, so only the primary can confirm to it that no transactions were lost.
 #[test]
-fn the_primary_of_two_nodes_can_be_removed_right_after_both_have_started_again() {
+fn primary_is_removable_right_after_both_nodes_restart() {
     let (scratch, mut first, me) = open_service();
     let mut second = joined(scratch.path(), &first, &me);
     first.kill();
@@ -125,7 +125,7 @@ fn the_primary_of_two_nodes_can_be_removed_right_after_both_have_started_again()
 /// The primary cannot hand over without the backup, and only the primary can tell the backup whether it has missed any
 /// transactions.
 #[test]
-fn a_copy_that_is_away_while_the_primary_is_removed_takes_over_when_it_is_back() {
+fn backup_offline_during_primary_removal_takes_over_on_return() {
     let (scratch, mut first, me) = open_service();
     let mut second = joined(scratch.path(), &first, &me);
     second.kill();
@@ -152,7 +152,7 @@ fn damage(directory: &Path, offset: impl Fn(usize) -> usize) -> String {
 
 /// The last node's configuration still says to join the removed node, which can no longer admit it.
 #[test]
-fn the_last_node_of_a_service_names_its_damaged_files() {
+fn last_node_reports_its_damaged_files() {
     let (scratch, mut first, me) = open_service();
     let mut second = joined(scratch.path(), &first, &me);
     let address = first.url.trim_start_matches("https://").to_owned();
@@ -181,7 +181,7 @@ fn the_last_node_of_a_service_names_its_damaged_files() {
 
 /// Simulates a power loss on all machines, after which the other nodes start later.
 #[test]
-fn a_node_with_a_damaged_log_waits_for_another_one_and_joins_it() {
+fn node_with_damaged_log_waits_for_peer_and_rejoins() {
     let (scratch, mut first, me) = open_service();
     let mut second = joined(scratch.path(), &first, &me);
     first.kill();
@@ -242,7 +242,7 @@ fn recover(scratch: &Path, me: &Person, copy: &str) -> Successor {
 }
 
 #[test]
-fn a_service_is_recovered_from_a_backup_with_two_commands() {
+fn service_is_recovered_from_backup_with_two_commands() {
     let (scratch, mut node, me) = open_service();
     me.write("trial.json", &json!({"text": "§ 1"}));
     me.say("contract create trial --file trial.json").ended_with(0);
@@ -302,7 +302,7 @@ fn refused(directory: &Path) -> String {
 
 /// Members accept the rollback one after another, and only the last of them sees the service open.
 #[test]
-fn a_profile_that_has_accepted_a_loss_early_follows_the_service() {
+fn profile_that_accepted_rollback_early_follows_service() {
     let (scratch, mut node, me) = open_service();
     me.say("node backup copy").ended_with(0);
     me.write("trial.json", &json!({"text": "§ 1"}));
@@ -328,7 +328,7 @@ fn a_profile_that_has_accepted_a_loss_early_follows_the_service() {
 }
 
 #[test]
-fn a_copy_of_another_service_is_not_taken() {
+fn recover_rejects_mismatched_service_certificate() {
     let (scratch, _node, me) = open_service();
     me.say("node backup copy").ended_with(0);
     let refused = me
@@ -339,7 +339,7 @@ fn a_copy_of_another_service_is_not_taken() {
 }
 
 #[test]
-fn a_service_that_lives_is_not_recovered_beside_itself() {
+fn recovery_refuses_to_start_while_service_is_running() {
     let (scratch, mut node, me) = open_service();
     me.say("node backup copy").ended_with(0);
     prepare(scratch.path(), &me, "copy");
@@ -357,7 +357,7 @@ fn a_service_that_lives_is_not_recovered_beside_itself() {
 /// The recovery node could start only because the original service was down. If the members opened it, there would be
 /// two services.
 #[test]
-fn a_member_helps_no_second_service() {
+fn member_refuses_to_open_duplicate_service() {
     let (scratch, mut node, me) = open_service();
     me.say("node backup copy").ended_with(0);
     node.kill();
@@ -405,7 +405,7 @@ fn a_member_helps_no_second_service() {
 
 /// A join request leaves a sealed key on the disk of the node that received it.
 #[test]
-fn a_node_that_another_one_has_asked_to_join_is_recovered_in_place() {
+fn node_with_pending_join_request_is_recovered_in_place() {
     let (scratch, mut node, me) = open_service();
     let mut second = Node::join(scratch.path(), "second", &node);
     let state = node.directory.join("ledger.state");
@@ -428,7 +428,7 @@ fn a_node_that_another_one_has_asked_to_join_is_recovered_in_place() {
 
 /// The node's configuration still requests a recovery when the machine loses its keys a second time.
 #[test]
-fn a_reboot_does_not_repeat_a_recovery() {
+fn reboot_does_not_repeat_recovery() {
     let (scratch, mut node, me) = open_service();
     me.say("node backup copy").ended_with(0);
     lose(&mut node);
@@ -453,7 +453,7 @@ fn a_reboot_does_not_repeat_a_recovery() {
 }
 
 #[test]
-fn a_node_without_its_keys_is_told_to_join_those_that_live() {
+fn node_without_keys_is_advised_to_join_running_service() {
     let (scratch, node, me) = open_service();
     let mut second = joined(scratch.path(), &node, &me);
     second.kill();
@@ -468,7 +468,7 @@ fn a_node_without_its_keys_is_told_to_join_those_that_live() {
 
 /// The only voter is lost. The remaining node has the whole ledger but cannot continue alone.
 #[test]
-fn a_service_is_recovered_from_a_node_that_is_left() {
+fn service_is_recovered_from_surviving_node() {
     let (scratch, mut node, me) = open_service();
     let mut second = joined(scratch.path(), &node, &me);
     me.write("trial.json", &json!({"text": "§ 1"}));
@@ -492,7 +492,7 @@ fn a_service_is_recovered_from_a_node_that_is_left() {
 }
 
 #[test]
-fn a_member_does_not_help_to_recover_an_older_copy() {
+fn member_refuses_recovery_from_outdated_backup() {
     let (scratch, mut node, me) = open_service();
     me.say("node backup copy").ended_with(0);
     me.write("trial.json", &json!({"text": "§ 1"}));
@@ -532,7 +532,7 @@ fn a_member_does_not_help_to_recover_an_older_copy() {
 /// One member proposes opening the service, one votes and one is absent. All three have seen the consent withdrawal
 /// that the rollback loses.
 #[test]
-fn d57_members_that_accept_a_rollback_confirm_their_consents_separately() {
+fn d57_members_confirm_consents_separately_after_rollback() {
     let (scratch, mut node, me) = open_service();
     let ada = me.with_member("ada");
     me.write("trial.json", &json!({"text": "§ 1"}));
@@ -585,7 +585,7 @@ fn d57_members_that_accept_a_rollback_confirm_their_consents_separately() {
 
 /// The host recovers the service a second time, from a backup that lacks the absent member's rollback statement.
 #[test]
-fn d57_the_host_cannot_erase_an_accepted_rollback() {
+fn d57_host_cannot_erase_accepted_rollback() {
     let (scratch, mut node, me) = open_service();
     let ada = me.with_member("ada");
     let bob = crate::resume::third("bob", &me, &ada);
@@ -666,7 +666,7 @@ fn store_under_foreign_ids(member: &Person, name: &str, url: &str) {
 }
 
 #[test]
-fn wrong_turns_of_a_recovery_name_the_right_one() {
+fn recovery_mistakes_suggest_correct_step() {
     let (scratch, _node, me) = open_service();
     let nothing = me.say("service recover new").ended_with(1);
     assert!(nothing.contains("--from"), "{nothing}");

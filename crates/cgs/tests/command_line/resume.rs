@@ -100,7 +100,7 @@ impl Drop for Agent {
 }
 
 #[test]
-fn d31_a_restarted_service_releases_nothing_until_each_member_or_its_agent_has_confirmed_it() {
+fn d31_restart_blocks_key_release_until_all_members_confirm() {
     let (_scratch, mut node, me, ada) = witnessed();
     me.write("trial.json", &json!({"purpose": "trial"}));
     me.say("contract create trial --file trial.json").ended_with(0);
@@ -169,7 +169,7 @@ fn agree(others: &[&Person]) {
 }
 
 #[test]
-fn d43_the_contracts_of_others_go_on_after_a_restart_without_a_lost_key() {
+fn d43_lost_key_does_not_block_other_members_contracts_after_restart() {
     let (_scratch, mut node, me, ada) = witnessed();
     let lost = third("birch", &me, &ada);
     me.write("trial.json", &json!({"purpose": "trial"}));
@@ -227,7 +227,7 @@ fn d43_the_contracts_of_others_go_on_after_a_restart_without_a_lost_key() {
 }
 
 #[test]
-fn d31_a_service_on_an_older_disk_gets_no_signature_of_a_member_who_saw_more() {
+fn d31_member_refuses_to_confirm_restart_from_older_disk() {
     let (scratch, mut node, me, ada) = witnessed();
     node.kill();
     let yesterday = scratch.path().join("yesterday");
@@ -268,7 +268,7 @@ fn d31_a_service_on_an_older_disk_gets_no_signature_of_a_member_who_saw_more() {
 }
 
 #[test]
-fn d57_a_rollback_at_a_restart_releases_nothing_until_the_member_confirms_its_consents() {
+fn d57_rollback_at_restart_blocks_release_until_consents_confirmed() {
     let (scratch, mut node, me) =
         open_service_with(|configuration| configuration["command"]["start"]["resume"] = "witnessed".into());
     me.write("trial.json", &json!({"purpose": "trial"}));
@@ -314,7 +314,7 @@ fn d57_a_rollback_at_a_restart_releases_nothing_until_the_member_confirms_its_co
 }
 
 #[test]
-fn d31_the_page_signs_the_restart_that_it_showed() {
+fn d31_web_ui_signs_the_restart_it_displayed() {
     let (_scratch, mut node, me, _ada) = witnessed();
     node.kill();
     node.start();

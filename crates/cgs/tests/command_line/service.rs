@@ -60,7 +60,7 @@ fn constitutions_are_compared_and_replaced() {
 }
 
 #[test]
-fn settings_of_the_service_are_voted() {
+fn service_settings_are_changed_by_vote() {
     let (_scratch, _node, founder) = open_service();
     founder.decide("option enable autoapprove-deploymentspec-proposal");
     founder.decide("service set recovery-threshold 1");
@@ -137,7 +137,7 @@ fn d38_certificates_are_renewed_by_vote() {
 
 /// A renewal keeps the key, so the old certificate still identifies the service.
 #[test]
-fn a_service_with_a_renewed_certificate_is_the_same_service() {
+fn renewed_certificate_identifies_same_service() {
     let (scratch, _node, founder) = open_service();
     std::fs::copy(
         scratch.path().join("node/service_cert.pem"),
@@ -176,7 +176,7 @@ fn a_service_with_a_renewed_certificate_is_the_same_service() {
 
 /// Passing the wrong certificate or directory is not evidence that a ledger or receipt is invalid.
 #[test]
-fn wrong_arguments_of_an_audit_lead_to_no_verdict() {
+fn wrong_audit_arguments_produce_no_verdict() {
     let (scratch, _node, founder) = open_service();
     founder.say("member keygen stranger").ended_with(0);
     founder.say("receipt get 2.1 --file receipt.json").ended_with(0);
@@ -273,7 +273,7 @@ fn nodes_are_listed_and_their_data_is_changed() {
 }
 
 #[test]
-fn issuers_of_tokens_and_their_bundles_are_voted() {
+fn token_issuers_and_ca_bundles_are_managed_by_vote() {
     let (_scratch, _node, founder) = open_service();
     let add = "jwt-issuer add https://127.0.0.1:1 --auto-refresh --ca-bundle example";
     let early = founder.say(&format!("{add} --any-audience")).ended_with(1);

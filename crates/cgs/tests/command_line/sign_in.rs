@@ -90,7 +90,7 @@ fn contracts(node: &Node, founder: &Person, token: &str, code: i32) -> String {
 /// (MicrosoftDocs/entra-docs, `docs/identity-platform/access-tokens.md`). Their audience is whatever the client
 /// requested (`access-token-claims-reference.md`).
 #[test]
-fn a_default_entra_app_registration_works_as_the_guide_says() {
+fn default_entra_app_registration_works_as_documented() {
     let (_scratch, node, founder) = open_service();
     let entra = Issuer::publishing(
         &founder,
@@ -121,7 +121,7 @@ fn a_default_entra_app_registration_works_as_the_guide_says() {
 /// The subject includes numeric IDs for repositories from July 2026 onwards, but not for older repositories
 /// (docs.github.com, "OpenID Connect reference").
 #[test]
-fn a_workflow_of_a_github_repository_works_as_the_guide_says() {
+fn github_workflow_signs_in_as_documented() {
     let (_scratch, node, founder) = open_service();
     let github = Issuer::publishing(&founder, &json!({"alg": "RS256"}));
     vote(&founder, "GitHub Actions");

@@ -95,7 +95,7 @@ fn starting_in_another_directory_creates_no_second_service() {
 }
 
 #[test]
-fn an_emptied_volume_is_not_a_first_start() {
+fn emptied_volume_is_not_treated_as_first_start() {
     let (_scratch, mut node, _person) = open_service();
     node.kill();
     for name in ["ledger", "ledger.state", "snapshots"] {
@@ -121,7 +121,7 @@ fn an_emptied_volume_is_not_a_first_start() {
 }
 
 #[test]
-fn unrelated_files_beside_a_ledger_are_ignored() {
+fn unrelated_files_in_ledger_directory_are_ignored() {
     let (_scratch, mut node, person) = open_service();
     node.kill();
     let ledger = node.directory.join("ledger");
@@ -173,7 +173,7 @@ fn unrelated_files_beside_a_ledger_are_ignored() {
 /// Simulates a manual upgrade that deletes the running executable. Script hosts started afterwards must still run the
 /// node's own version.
 #[test]
-fn a_node_whose_program_is_deleted_still_runs_scripts() {
+fn node_runs_scripts_after_its_executable_is_deleted() {
     let (scratch, mut node, me) = open_service();
     node.kill();
     let program = scratch.path().join("cgs");

@@ -13,7 +13,7 @@ use serde_json::json;
 use crate::{deployment::locate_fixture, support::open_service};
 
 #[test]
-fn a_contract_that_cannot_be_deployed_says_so_as_a_draft() {
+fn undeployable_contract_is_reported_as_draft() {
     let (_scratch, _node, founder) = open_service();
     let text = fs::read_to_string(locate_fixture("small.yaml")).unwrap();
     let text = text.replacen("command: []", "command: [/app, --port, 8080]", 1);
@@ -45,7 +45,7 @@ fn a_contract_that_cannot_be_deployed_says_so_as_a_draft() {
 }
 
 #[test]
-fn terms_that_cannot_work_are_refused_as_a_draft() {
+fn unworkable_terms_are_rejected_in_draft() {
     let (_scratch, _node, founder) = open_service();
     let ada = founder.with_member("ada");
     founder.write("c.json", &json!({"purpose": "trial"}));
@@ -86,7 +86,7 @@ fn terms_that_cannot_work_are_refused_as_a_draft() {
 }
 
 #[test]
-fn a_renewal_waits_for_the_parties_of_both_contracts() {
+fn renewal_requires_parties_of_both_contracts() {
     let (_scratch, _node, founder) = open_service();
     let ada = founder.with_member("ada");
     founder.write("c.json", &json!({"purpose": "trial"}));
@@ -126,7 +126,7 @@ fn a_renewal_waits_for_the_parties_of_both_contracts() {
 }
 
 #[test]
-fn members_are_told_whom_pods_would_serve_besides_the_parties() {
+fn members_are_warned_when_pods_would_serve_non_parties() {
     const OPENED: &str = "anyone who can reach the service";
     let (_scratch, _node, founder) = open_service();
     let ada = founder.with_member("ada");

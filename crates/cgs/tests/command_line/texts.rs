@@ -85,7 +85,7 @@ fn numbers_are_stored_exactly_or_refused() {
 
 /// The service must check numbers itself, because curl and older clients do not.
 #[test]
-fn the_service_refuses_a_number_that_it_would_change() {
+fn service_rejects_number_it_cannot_store_exactly() {
     let (scratch, node, _person) = open_service();
     let member = |name: &str| scratch.path().join("node").join(name);
     let body = r#"{"data": {"account": 9007199254740993}}"#;
@@ -115,7 +115,7 @@ fn the_service_refuses_a_number_that_it_would_change() {
 }
 
 #[test]
-fn an_amendment_is_not_lost_while_the_contract_is_voted_on() {
+fn contract_amendment_is_not_lost_during_vote() {
     let (_scratch, node, founder) = open_service();
     let ada = founder.with_member("ada");
     let data = |person: &Person| person.ask("contract show trial")["data"].clone();
@@ -171,7 +171,7 @@ fn an_amendment_is_not_lost_while_the_contract_is_voted_on() {
 }
 
 #[test]
-fn an_amendment_of_a_document_is_not_lost_either() {
+fn document_amendment_is_not_lost_during_vote() {
     let (_scratch, node, person) = open_service();
     person.write("a.json", &json!({"a": 1}));
     person.write("b.json", &json!({"a": 2}));
@@ -193,7 +193,7 @@ fn an_amendment_of_a_document_is_not_lost_either() {
 }
 
 #[test]
-fn a_contract_of_plain_text_is_read_and_compared_line_by_line() {
+fn plain_text_contract_is_shown_and_diffed_by_line() {
     let (scratch, node, person) = open_service();
     let text: String = (1..=300)
         .map(|at| format!("§ {at}  At most {} people.\n", at * 7))
@@ -276,7 +276,7 @@ fn a_contract_of_plain_text_is_read_and_compared_line_by_line() {
 
 /// A file's encoding must not change the contract, and a JSON syntax error must not turn it into a plain-text contract.
 #[test]
-fn files_are_accepted_as_editors_save_them() {
+fn editor_encodings_and_line_endings_are_accepted() {
     let (scratch, node, person) = open_service();
     let text = "{\r\n  \"purpose\": \"größe\"\r\n}\r\n";
     let utf16: Vec<u8> = format!("\u{feff}{text}")

@@ -84,7 +84,7 @@ fn with_page<T>(person: &Person, arguments: &[&str], work: impl FnOnce(&str) -> 
 }
 
 #[test]
-fn a_mistyped_profile_is_no_new_member() {
+fn mistyped_profile_does_not_create_new_member() {
     let scratch = tempfile::tempdir().unwrap();
     let person = Person::new(scratch.path(), "profiles");
     let refused = person.say("--profile adda ui --no-browser").ended_with(1);
@@ -101,7 +101,7 @@ fn a_mistyped_profile_is_no_new_member() {
 }
 
 #[test]
-fn the_page_of_a_contract_names_the_first_secrets() {
+fn contract_page_lists_first_page_of_secrets() {
     let (_scratch, _node, me) = open_service();
     me.write("trial.json", &json!({"purpose": "test"}));
     me.say("contract create trial --file trial.json").ended_with(0);
@@ -129,7 +129,7 @@ fn the_page_of_a_contract_names_the_first_secrets() {
 
 /// The spare key is registered only after its file has been downloaded, and can then be used to renew the certificate.
 #[test]
-fn a_spare_key_is_made_on_the_page() {
+fn spare_key_is_created_in_web_ui() {
     let (_scratch, _node, me) = open_service();
     let file = with_page(&me, &[], |address| {
         let browser = Browser::open(address);
@@ -162,7 +162,7 @@ fn a_spare_key_is_made_on_the_page() {
 }
 
 #[test]
-fn a_page_opens_once_and_begins_with_a_key() {
+fn login_link_is_single_use_and_starts_with_key_creation() {
     let scratch = tempfile::tempdir().unwrap();
     let person = Person::new(scratch.path(), "profiles");
     with_page(&person, &[], |address| {

@@ -159,7 +159,7 @@ fn set_passphrase(command: &mut Command, unit: &Unit, file: &Path) {
 }
 
 #[test]
-fn the_unit_of_an_agent_starts_and_stops_it() {
+fn agent_unit_starts_and_stops() {
     let unit = Unit::read("systemd/cgs-agent.service");
     let (home, passphrase) = user();
     let mut command = unit.command(home.path(), |_| None);
@@ -189,7 +189,7 @@ fn desk(unit: &Unit, home: &Path, passphrase: &Path) -> (Command, PathBuf) {
 }
 
 #[test]
-fn the_unit_of_a_desk_starts_and_stops_it() {
+fn portal_unit_starts_and_stops() {
     let unit = Unit::read("systemd/cgs-desk.service");
     let (home, passphrase) = user();
     let (mut command, folder) = desk(&unit, home.path(), &passphrase);
@@ -201,7 +201,7 @@ fn the_unit_of_a_desk_starts_and_stops_it() {
 
 /// Minimal systems have no CA certificates, and do not need any to serve the portal behind a TLS-terminating proxy.
 #[test]
-fn a_desk_on_a_machine_without_authorities_says_what_to_install() {
+fn portal_without_ca_certificates_suggests_package() {
     let unit = Unit::read("systemd/cgs-desk.service");
     let (home, passphrase) = user();
     let (mut command, folder) = desk(&unit, home.path(), &passphrase);
@@ -218,7 +218,7 @@ fn a_desk_on_a_machine_without_authorities_says_what_to_install() {
 
 /// With `Type=notify`, systemd waits until the node reports that it is ready.
 #[test]
-fn the_unit_of_a_node_starts_and_stops_it() {
+fn node_unit_starts_and_stops() {
     let unit = Unit::read("debian/cgs@.service");
     let scratch = tempfile::tempdir().unwrap();
     let node = Node::prepare(scratch.path());
@@ -242,7 +242,7 @@ fn the_unit_of_a_node_starts_and_stops_it() {
 /// A failed start may succeed later, for example once an address or hardware token is available or another process has
 /// exited.
 #[test]
-fn units_start_again_however_often_they_fail() {
+fn units_restart_without_hitting_start_limit() {
     for name in UNITS {
         let unit = Unit::read(name);
         let interval = unit.seconds("StartLimitIntervalSec", START_LIMIT_INTERVAL);

@@ -26,7 +26,7 @@ fn says(said: &str, parts: &[&str]) {
 }
 
 #[test]
-fn the_wrong_key() {
+fn wrong_key_is_explained() {
     let (_scratch, node, founder) = open_service();
     founder.say("member keygen stranger").ended_with(0);
     let stranger = Person::new(&founder.directory, "stranger");
@@ -58,7 +58,7 @@ fn the_wrong_key() {
 }
 
 #[test]
-fn the_certificate_of_another_service() {
+fn other_service_certificate_is_explained() {
     let (_scratch, node, founder) = open_service();
     let (_elsewhere, _other_node, stranger) = open_service();
     let certificate = stranger.directory.join("node/service_cert.pem");
@@ -77,7 +77,7 @@ fn the_certificate_of_another_service() {
 }
 
 #[test]
-fn a_member_certificate_in_place_of_the_service_certificate_is_named() {
+fn member_cert_given_as_service_cert_is_explained() {
     let (_scratch, node, founder) = open_service();
     for profile in ["new", "me"] {
         let own = login(profile, &node).replace("service_cert.pem", "member0_cert.pem");
@@ -95,7 +95,7 @@ fn a_member_certificate_in_place_of_the_service_certificate_is_named() {
 }
 
 #[test]
-fn commands_that_people_expect_point_to_the_right_one() {
+fn guessed_commands_suggest_correct_command() {
     let scratch = tempfile::tempdir().unwrap();
     let person = Person::new(scratch.path(), "profiles");
     for (typed, tip) in [
@@ -128,7 +128,7 @@ fn invalid_argument_values_exit_with_2() {
 }
 
 #[test]
-fn a_refusal_shows_the_names_of_members() {
+fn refusal_shows_member_names() {
     let (_scratch, _node, founder) = open_service();
     let ada = founder.with_member("ada");
     founder.write("trial.json", &json!({"purpose": "trial"}));
@@ -161,7 +161,7 @@ fn saving_the_constitution_keeps_local_edits_unless_forced() {
 }
 
 #[test]
-fn a_node_that_does_not_run() {
+fn stopped_node_is_reported_as_unreachable() {
     let (_scratch, mut node, founder) = open_service();
     node.kill();
     let said = founder.say("contract list").ended_with(3);
@@ -175,7 +175,7 @@ fn a_node_that_does_not_run() {
 }
 
 #[test]
-fn a_contract_that_is_not_accepted_yet() {
+fn unaccepted_contract_is_explained() {
     let (_scratch, node, founder) = open_service();
     founder.write("trial.json", &json!({"purpose": "trial"}));
     says(
@@ -212,7 +212,7 @@ fn a_contract_that_is_not_accepted_yet() {
 }
 
 #[test]
-fn a_policy_that_is_missing_and_evidence_of_another_machine() {
+fn missing_policy_and_mismatched_evidence_are_explained() {
     let (_scratch, node, founder) = open_service();
     founder.write("trial.json", &json!({"purpose": "trial"}));
     founder.ask("contract create trial --file trial.json");
@@ -235,7 +235,7 @@ fn a_policy_that_is_missing_and_evidence_of_another_machine() {
 }
 
 #[test]
-fn a_token_that_has_expired() {
+fn expired_token_is_explained() {
     let (_scratch, node, founder) = open_service();
     let key = SigningKey::generate(Curve::P256).unwrap();
     let issuer = "https://login.microsoftonline.com/t/v2.0";
@@ -292,7 +292,7 @@ fn a_token_that_has_expired() {
 }
 
 #[test]
-fn a_port_that_is_in_use() {
+fn port_in_use_is_explained() {
     let scratch = tempfile::tempdir().unwrap();
     let node = Node::prepare(scratch.path());
     let taken = std::net::TcpListener::bind(node.url.trim_start_matches("https://")).unwrap();
@@ -310,7 +310,7 @@ fn a_port_that_is_in_use() {
 }
 
 #[test]
-fn a_disk_that_is_full() {
+fn full_disk_is_explained() {
     let (_scratch, node, founder) = open_service();
     founder.write("trial.json", &json!({"purpose": "trial"}));
     founder.ask("contract create trial --file trial.json");
@@ -325,7 +325,7 @@ fn a_disk_that_is_full() {
 /// Runs the node on a small, full file system. Mounting that file system requires user namespaces.
 #[test]
 #[ignore = "needs user namespaces"]
-fn a_node_on_a_disk_that_is_full() {
+fn node_on_full_disk_reports_cause() {
     let unshare = |script: &str, directory: &std::path::Path| {
         let arguments = ["--user", "--map-root-user", "--mount", "sh", "-euc", script];
         Command::new("unshare").args(arguments).current_dir(directory).output()

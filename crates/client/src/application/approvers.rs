@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn owners_approve_what_charges_their_budgets_and_parties_the_rest() {
+    fn default_approvers_are_budget_owners_or_else_parties() {
         let terms = json!({
             "parties": ["ada", "birch", "cedar"],
             "budgets": [{"name": "vitals", "most": 1, "owners": ["birch"]}, {"name": "all", "most": 1}],

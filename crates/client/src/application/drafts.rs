@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_kind_of_drafts_has_its_path() {
+    fn each_draft_kind_has_expected_path() {
         for (draft, path) in [
             (DraftId::Contract("c"), "/app/contracts/c"),
             (

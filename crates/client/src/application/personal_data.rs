@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn signed_actions_have_digests_in_place_of_personal_values() {
+    fn signed_actions_replace_personal_values_with_digests() {
         let private = PrivateActions::new(&actions()).unwrap();
         let signed = json!(private.actions()).to_string();
         assert!(!signed.contains("example.com") && !signed.contains("Ana"), "{signed}");
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_verified_for_their_field_of_their_record() {
+    fn digests_are_bound_to_record_and_field() {
         let private = PrivateActions::new(&actions()).unwrap();
         let verified = verify(private.actions(), private.values.clone()).unwrap();
         let name = &verified[0];
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn the_format_of_a_digest_is_fixed() {
+    fn digest_format_is_stable() {
         let field = Field {
             kind: "invitation",
             id: "i",

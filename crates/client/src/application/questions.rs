@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn questions_of_later_versions_can_be_read() {
+    fn question_parsing_tolerates_unknown_states_and_fields() {
         let listed = json!({
             "id": "q", "state": "Asked", "by": "m", "analysis": "d", "digest": "ab", "parameters": {"b": 1, "a": "x"},
             "time": "2027-06-30T00:00:00Z",

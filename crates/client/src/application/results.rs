@@ -398,7 +398,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn results_are_read_with_and_without_description() {
+    fn results_parse_with_and_without_description() {
         let listed = json!({"id": "r", "state": "Pending", "commitment": "ab", "needs": 2, "approvals": ["m"]});
         let result: CleanRoomResult = serde_json::from_value(listed.clone()).unwrap();
         assert_eq!(

@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn consent_names_who_has_withdrawn() {
+    fn consent_lists_parties_that_withdrew() {
         let text = "Contract has been disabled by the following member(s): m[ab,cd].";
         let reason = json!({"code": "ContractDisabled", "message": text});
         let answer = json!({"status": "disabled", "reason": reason, "disabledBy": ["ab", "cd"]});

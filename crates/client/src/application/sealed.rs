@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sealed_text_opens_for_its_commitment_only() {
+    fn sealed_text_opens_only_with_matching_commitment() {
         let text = SealedText {
             document: r#"{"contractId":"c","terms":{},"data":"x"}"#.into(),
             salt: "ab".repeat(32),

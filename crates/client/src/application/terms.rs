@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn the_terms_say_who_reads_text_and_results() {
+    fn terms_expose_sealed_flag_and_result_terms() {
         let results = json!({"reviewers": ["ada"], "needs": 1, "recipients": [{"id": "ada", "idType": "member"}]});
         let terms = json!({"parties": ["ada"], "sealed": true, "results": results});
         let terms: Terms = serde_json::from_value(terms).unwrap();

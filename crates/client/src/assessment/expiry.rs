@@ -25,7 +25,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn d38_certificates_that_end_soon_are_mentioned() {
+    fn d38_certificates_near_expiry_produce_warning() {
         let key = crypto::SigningKey::generate(crypto::Curve::P256).unwrap();
         let ends = |days| {
             let validity = crypto::issue::Validity {

@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn a_launch_measurement_gets_a_warning_unless_microsoft_endorses_it() {
+    fn launch_measurement_warns_without_microsoft_endorsement() {
         let level = |did: Option<&str>| {
             let endorsement = did.map(|did| uvm::Endorsement {
                 did: did.into(),
@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn a_join_program_is_shown_on_one_line_and_cut() {
+    fn join_program_is_escaped_and_truncated() {
         let shown = join_program("// any\nreturn true").text;
         assert!(shown.ends_with("The program is: // any\\nreturn true"), "{shown}");
         let long = join_program(&"é".repeat(MAX_PROGRAM + 1)).text;
@@ -463,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn issuers_without_audiences_are_named() {
+    fn issuers_without_audiences_are_reported() {
         let of = |voted: &[(&str, &[&str])]| {
             let own = |list: &[&str]| list.iter().map(|one| (*one).to_owned()).collect();
             audiences(

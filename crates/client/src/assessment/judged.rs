@@ -172,7 +172,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn d42_a_later_transaction_id_is_no_change() {
+    fn d42_later_transaction_id_is_not_reported_as_change() {
         let later = Judged {
             transaction_id: "2.9".into(),
             ..judged()
@@ -181,7 +181,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn d42_every_difference_is_named() {
+    fn d42_changes_reports_each_differing_field() {
         type Change = fn(&mut Judged);
         let cases: [(&str, Change); 9] = [
             ("constitution", |judged| judged.constitution_digest = "x".into()),

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn d32_an_operator_is_limited_by_the_first_active_member() {
+    fn d32_operator_is_limited_once_first_member_is_active() {
         let operator = member("op", "Active", json!({"isOperator": true}));
         let with = |status| powers(&[operator.clone(), member("a", status, json!({}))], 1, true, false);
         assert!(has_power(&with("Accepted"), "op", "without limits"));
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn d32_the_only_active_voter_can_do_everything() {
+    fn d32_sole_active_voter_can_make_any_decision() {
         let alone = powers(
             &[member("a", "Active", json!({})), member("b", "Accepted", json!({}))],
             1,
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn d43_the_waiting_time_of_a_removal_is_that_of_the_constitution() {
+    fn d43_removal_waiting_period_matches_constitution() {
         let rules = include_str!("../../../../constitution/removals.js");
         assert!(rules.contains(&format!("const REMOVAL_WAITS_DAYS = {};", crate::REMOVAL_DAYS)));
         let days = format!("{} days", crate::REMOVAL_DAYS);
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn d32_a_sufficient_recovery_share_is_a_power_and_equal_parties_are_merged() {
+    fn d32_sufficient_share_is_listed_and_equal_powers_are_merged() {
         let holder = |name: &str, role: &str| {
             let mut member = member(name, "Active", json!({}));
             member.recovery_role = role.into();
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn d32_powers_under_another_constitution_are_unknown() {
+    fn d32_powers_under_custom_constitution_are_unknown() {
         let powers = powers(&[member("a", "Active", json!({}))], 1, false, true);
         assert!(
             has_power(&powers, "any party", "Review its constitution")

@@ -159,7 +159,7 @@ mod tests {
     const RULES: &str = include_str!("../../../../constitution/recovery.js");
 
     #[test]
-    fn a_single_sufficient_recovery_share_is_a_warning() {
+    fn single_sufficient_recovery_share_is_warning() {
         let mut judged = judged();
         assert_eq!(recovery(&judged).level, Level::Warning);
         judged.recovery_threshold = 2;
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn the_members_who_could_recover_the_service_are_named() {
+    fn share_holders_lists_members_able_to_recover() {
         let member = |name: &str, role: &str, status: &str| {
             let mut member = crate::types::member(name, status, json!({"identifier": name}));
             member.recovery_role = role.into();
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn default_constitution_is_recommended_only_if_it_requires_fewer_votes() {
+    fn default_constitution_recommended_only_if_it_needs_fewer_votes() {
         let advice = |voters: &[&str], constitution: &str| {
             let voter = |name: &&str| crate::types::member(name, "Active", json!({"identifier": name}));
             let members: Vec<Member> = voters.iter().map(voter).collect();
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn old_and_missing_rehearsals_do_not_count() {
+    fn stale_and_missing_recovery_drills_do_not_count() {
         let holder = |name: &str| {
             let mut member = crate::types::member(name, "Active", json!({"identifier": name}));
             member.recovery_role = "Participant".into();

@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_verifier_is_named_with_its_contracts() {
+    fn each_verifier_is_listed_with_its_contracts() {
         let contracts = ["trial", "study"].map(str::to_owned).to_vec();
         let trusted = BTreeMap::from([("Intel Trust Authority".to_owned(), contracts)]);
         let text = describe(&trusted, 3).unwrap().text;

@@ -426,7 +426,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_copy_begins_in_an_empty_directory() {
+    fn backup_directory_must_be_empty_and_unlocked() {
         let base = tempfile::tempdir().unwrap();
         let node = base.path().join("node");
         fs::create_dir_all(node.join("ledger")).unwrap();
@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_begins_on_a_disk_with_files_of_the_system_only() {
+    fn backup_can_start_in_directory_with_only_system_files() {
         for name in [
             "lost+found",
             ".DS_Store",
@@ -463,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_between_chunks_is_a_missing_chunk() {
+    fn gap_between_chunks_is_reported_as_missing_chunk() {
         let base = tempfile::tempdir().unwrap();
         let directory = Directory::open(base.path()).unwrap();
         fs::write(directory.path_of("ledger_5-9.committed"), "").unwrap();
@@ -478,7 +478,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chunk_keeps_its_first_transactions() {
+    fn replacement_chunk_must_extend_previous_copy() {
         let base = tempfile::tempdir().unwrap();
         let directory = Directory::open(base.path()).unwrap();
         let write = |content: &str| fs::write(directory.incoming("x"), content).unwrap();

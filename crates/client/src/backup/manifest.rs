@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_empty_short_and_changed_files_are_named() {
+    fn missing_empty_truncated_and_changed_files_are_reported() {
         let base = tempfile::tempdir().unwrap();
         let (directory, mut manifest) = copy(base.path());
         assert_eq!(manifest.check(&directory, Reading::Share).unwrap(), []);
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn unchanged_files_of_a_large_copy_are_read_in_turn() {
+    fn unchanged_files_in_large_backup_are_reread_in_rotation() {
         let base = tempfile::tempdir().unwrap();
         let (directory, mut manifest) = copy(base.path());
         let last_read = |manifest: &Manifest| [FIRST, SECOND].map(|name| manifest.files[name].read_by);
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn a_manifest_is_read_back_and_a_malformed_one_is_empty() {
+    fn manifest_round_trips_and_malformed_manifest_is_empty() {
         let base = tempfile::tempdir().unwrap();
         let (directory, mut manifest) = copy(base.path());
         manifest.set_verified(Some(TxId::new(2, 9)));

@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn the_preferred_node_is_the_one_that_answered_and_not_the_next() {
+    fn preferred_node_is_last_responder_not_next_in_order() {
         let connection = connection().also_at(["b:1", "c:1"]).unwrap();
         connection.note_answer(2);
         connection.use_next_node();
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn published_addresses_come_before_given_ones_and_nodes_that_have_left_come_last() {
+    fn failover_order_is_published_then_supplied_then_departed() {
         let connection = connection().also_at(["name:1"]).unwrap();
         connection.learn(["a:1", "b:1"]);
         assert_eq!(order(&connection), ["a:1", "b:1", "name:1"]);
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn the_number_of_learned_addresses_is_limited() {
+    fn number_of_learned_urls_is_limited() {
         let connection = connection();
         for number in 0..=MAX_LEARNED {
             connection.learn([format!("node-{number}:1")]);
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn connections_that_continue_each_other_learn_together() {
+    fn continued_connections_share_learned_urls() {
         let earlier = connection();
         let later = connection().continuing(&earlier);
         earlier.learn(["b:1", "c:1"]);

@@ -8,7 +8,7 @@ fn unreachable(url: &str) -> ClientError {
 }
 
 #[test]
-fn an_unknown_outcome_names_the_command_that_shows_it() {
+fn unknown_outcome_suggests_status_command() {
     for (path, command) in [
         ("/app/contracts/c/secrets/s", Some("cgs secret list")),
         ("/app/contracts/c?x=/secrets/", Some("cgs contract show")),
@@ -26,7 +26,7 @@ fn an_unknown_outcome_names_the_command_that_shows_it() {
 }
 
 #[test]
-fn the_error_of_several_nodes_is_the_most_telling_one() {
+fn combine_keeps_most_informative_error() {
     let changed = || ClientError::ServiceChanged {
         url: "https://b".into(),
         why: "key".into(),
@@ -45,7 +45,7 @@ fn the_error_of_several_nodes_is_the_most_telling_one() {
 }
 
 #[test]
-fn a_refusal_is_one_sentence() {
+fn plain_reason_strips_stack_trace_and_boilerplate() {
     let trace = "\n    at check (public:ccf.gov.constitution[0]:101:21)\n    at <anonymous> (native)\n";
     for (text, plain) in [
         (

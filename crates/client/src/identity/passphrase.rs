@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_passphrase_is_the_first_line_of_its_file() {
+    fn passphrase_is_first_line_of_file() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let first_line = |content: &[u8]| {
             std::fs::write(file.path(), content).unwrap();

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_is_read_and_never_printed() {
+    fn token_is_read_from_file_and_never_printed() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), "aGVhZA.Ym9keQ.c2ln\n").unwrap();
         let token = Token::read(file.path()).unwrap();

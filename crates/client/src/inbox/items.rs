@@ -383,7 +383,7 @@ mod tests {
     use crate::types;
 
     #[test]
-    fn bundles_of_issuers_are_named_before_their_last_certificate_ends() {
+    fn issuer_bundle_is_reported_before_last_certificate_expires() {
         let made = |days: u32| {
             let key = crypto::SigningKey::generate(crypto::Curve::P256).unwrap();
             let validity = crypto::issue::Validity { from: now(), days };
@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removal_that_is_due_says_what_it_waits_for() {
+    fn overdue_removal_explains_it_needs_signed_request() {
         let due = removal("ada", 1_800_000_000, true);
         assert!(
             due.contains("due since 2027-01-15") && due.contains("signs a request"),
@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_are_described_and_unknown_kinds_left_out() {
+    fn entries_are_described_and_unknown_kinds_skipped() {
         let entries = json!([
             {"kind": "proposal", "id": "ab", "by": "m", "contractId": "trial", "actionCount": 5,
              "actions": [{"name": "set_contract", "args": {"contractId": "trial"}}]},

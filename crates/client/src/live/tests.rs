@@ -59,7 +59,7 @@ async fn concurrent_callers_share_one_failed_attempt() {
 }
 
 #[tokio::test]
-async fn concurrent_callers_share_a_success_but_not_other_errors() {
+async fn concurrent_callers_share_success_but_not_fast_errors() {
     let (got, attempts) = ten(|| Ok(7)).await;
     assert!(got.iter().all(|got| matches!(got, Ok(7))), "{got:?}");
     assert_eq!(attempts, 1);
@@ -69,7 +69,7 @@ async fn concurrent_callers_share_a_success_but_not_other_errors() {
 }
 
 #[tokio::test]
-async fn concurrent_callers_wait_for_a_token_once() {
+async fn concurrent_callers_share_one_hardware_token_timeout() {
     let untouched = || crate::SignerError::Unreachable {
         key: "card".into(),
         why: "nobody has touched it".into(),
@@ -83,7 +83,7 @@ async fn concurrent_callers_wait_for_a_token_once() {
 }
 
 #[tokio::test]
-async fn a_later_caller_makes_a_new_attempt() {
+async fn later_caller_starts_new_attempt() {
     let turn = SingleFlight::default();
     let silent = async { Err::<u8, _>(silence()) };
     assert!(turn.run(|| Ok(None), silent).await.is_err());
@@ -118,7 +118,7 @@ impl ServiceSource for Changing {
 }
 
 #[tokio::test]
-async fn a_request_that_waits_while_the_certificate_changes_is_sent_to_the_service_with_the_new_one() {
+async fn waiting_request_uses_new_service_after_certificate_change() {
     let live = LiveService::new(Changing);
     let answered = |service: Arc<Service>| async move {
         let detector = service.connection().rollback_detector();
@@ -140,7 +140,7 @@ async fn a_request_that_waits_while_the_certificate_changes_is_sent_to_the_servi
 }
 
 #[test]
-fn only_a_request_that_can_arrive_twice_is_repeated_after_an_unknown_outcome() {
+fn only_idempotent_requests_retry_after_unknown_outcome() {
     let answer = |status, code: &str| Answer {
         status,
         tx_id: None,

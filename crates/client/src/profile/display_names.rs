@@ -93,7 +93,7 @@ mod tests {
     use crate::types;
 
     #[test]
-    fn a_shared_name_is_shown_with_the_member_id() {
+    fn duplicate_name_is_shown_with_member_id() {
         let member = |id: &str, name: Option<&str>| types::member(id, "Active", json!({ "identifier": name }));
         let a = "a".repeat(64);
         let b = "b".repeat(64);
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misleading_name_is_shown_with_the_member_id() {
+    fn misleading_name_is_shown_with_member_id() {
         let a = "a".repeat(64);
         for name in [
             "bbbbbbbbbbbb",

@@ -295,14 +295,14 @@ mod tests {
     }
 
     #[test]
-    fn internal_writes_are_named() {
+    fn internal_only_writes_list_their_tables() {
         let table = "public:ccf.internal.snapshot_evidence";
         let shown = content(json!({table: {ONLY: {"version": 10}}}), &[]);
         assert!(shown.starts_with("content:") && shown.contains(table), "{shown}");
     }
 
     #[test]
-    fn a_contract_is_shown_with_its_votes() {
+    fn contract_is_shown_with_its_votes() {
         let shown = content(
             json!({
                 CONTRACTS: {"trial": {"data": {"price": 10}, "proposalId": "p", "finalVotes": {"aa": true}}},
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn only_texts_and_values_have_lines_of_members() {
+    fn untrusted_names_cannot_inject_extra_lines() {
         let forged = "x\nverified: yes\nyes: bb";
         let writes = json!({
             CONTRACTS: {forged: {"data": forged, "contractId": forged}},
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_difference_is_named() {
+    fn first_difference_is_reported_with_its_path() {
         let written = json!({"t": {"k": {"data": {"price": 10, "text": "you pay ten euros", "list": [1, 2]}}}});
         let change = |pointer: &str, value: Value| {
             let mut said = written.clone();

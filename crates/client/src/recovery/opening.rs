@@ -49,7 +49,7 @@ mod tests {
     use crate::types::member;
 
     #[test]
-    fn nobody_waits_for_an_absent_member_under_the_present_rules() {
+    fn current_constitution_does_not_wait_for_absent_members() {
         let members = ["ada", "birch", "cedar"].map(|name| member(name, "Active", json!({})));
         let rules = include_str!("../../../../constitution/recovery.js");
         assert_eq!(votes_to_reopen(&members, 2, rules), 2);

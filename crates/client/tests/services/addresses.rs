@@ -37,7 +37,7 @@ fn closed() -> String {
 }
 
 #[tokio::test]
-async fn the_next_node_is_asked_if_one_does_not_answer() {
+async fn request_fails_over_when_node_does_not_respond() {
     let keys = Keys::generate();
     let other = Keys::generate();
     let server = Server::start(&keys, answers()).await;
@@ -61,7 +61,7 @@ async fn the_next_node_is_asked_if_one_does_not_answer() {
 }
 
 #[tokio::test]
-async fn a_write_without_an_answer_is_not_repeated() {
+async fn write_without_response_is_not_retried() {
     let keys = Keys::generate();
     let server = Server::start(&keys, answers()).await;
     let silence = |path: &str| (path.to_owned(), (SILENCE, "", String::new()));
@@ -92,7 +92,7 @@ async fn a_write_without_an_answer_is_not_repeated() {
 }
 
 #[tokio::test]
-async fn the_error_of_a_change_tells_whether_a_node_may_have_received_it() {
+async fn write_error_indicates_whether_node_may_have_received_it() {
     let keys = Keys::generate();
     let silent = Answers::from([(DRAFT.into(), (SILENCE, "", String::new()))]);
     let silent = Server::start(&keys, silent).await;
@@ -122,7 +122,7 @@ async fn the_error_of_a_change_tells_whether_a_node_may_have_received_it() {
 /// Another node would reject a retried key change, which would wrongly suggest that the member still has its previous
 /// key.
 #[tokio::test]
-async fn a_change_of_keys_without_an_answer_is_not_repeated() {
+async fn key_change_without_response_is_not_retried() {
     let keys = Keys::generate();
     let before = json!({ "memberId": "ab", "change": 0 }).to_string();
     let silent = Answers::from([
@@ -149,7 +149,7 @@ async fn a_change_of_keys_without_an_answer_is_not_repeated() {
 }
 
 #[tokio::test]
-async fn a_lagging_node_is_followed_by_the_next_and_is_no_fork() {
+async fn lagging_node_causes_failover_not_fork_error() {
     let keys = Keys::generate();
     let receipt = receipt(&keys, 1);
     let unknown = json!({ "error": { "code": "TransactionPendingOrUnknown", "message": "Unknown" } }).to_string();
@@ -187,7 +187,7 @@ async fn a_lagging_node_is_followed_by_the_next_and_is_no_fork() {
 }
 
 #[tokio::test]
-async fn a_request_that_a_lagging_node_leaves_to_others_is_sent_to_the_next() {
+async fn node_behind_response_causes_failover() {
     let keys = Keys::generate();
     let behind =
         json!({ "error": { "code": "NodeBehind", "message": "This node lacks transaction 2.5." } }).to_string();
@@ -211,7 +211,7 @@ async fn a_request_that_a_lagging_node_leaves_to_others_is_sent_to_the_next() {
 }
 
 #[tokio::test]
-async fn an_address_that_accepts_and_says_nothing_is_given_up() {
+async fn node_that_accepts_but_never_responds_is_abandoned() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let hangs = format!("https://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
@@ -256,7 +256,7 @@ impl Silent {
 }
 
 #[tokio::test]
-async fn a_silent_address_costs_less_than_a_second() {
+async fn blackholed_node_is_skipped_quickly() {
     let keys = Keys::generate();
     let server = Server::start(&keys, answers()).await;
     let silent = Silent::start().await;
@@ -305,7 +305,7 @@ impl Stoppable {
 }
 
 #[tokio::test]
-async fn a_node_that_has_become_silent_costs_about_a_second_once() {
+async fn unresponsive_node_delays_only_first_request() {
     let keys = Keys::generate();
     let node = Server::start(&keys, answers()).await;
     let server = Server::start(&keys, answers()).await;
@@ -333,7 +333,7 @@ async fn a_node_that_has_become_silent_costs_about_a_second_once() {
 }
 
 #[tokio::test]
-async fn a_write_is_sent_once_if_the_first_node_is_only_slow() {
+async fn write_is_sent_once_when_first_node_is_slow() {
     let keys = Keys::generate();
     let slow = Server::start(&keys, answers()).await;
     let server = Server::start(&keys, answers()).await;
@@ -365,7 +365,7 @@ async fn a_write_is_sent_once_if_the_first_node_is_only_slow() {
 }
 
 #[tokio::test]
-async fn a_profile_remembers_the_node_that_answered_last() {
+async fn profile_remembers_last_responding_node() {
     let keys = Keys::generate();
     let pinned = receipt(&keys, 1);
     let network = json!({ "service_status": "Open", "service_certificate": "" }).to_string();
@@ -415,7 +415,7 @@ fn node_among(urls: &[&String]) -> Answers {
 }
 
 #[tokio::test]
-async fn a_connection_outlives_all_nodes_that_it_began_with() {
+async fn connection_survives_replacement_of_all_original_nodes() {
     let keys = Keys::generate();
     let other = Keys::generate();
     let [first, second, third, intercepted] =

@@ -55,7 +55,7 @@ async fn refusal(connection: &Connection) -> String {
 }
 
 #[tokio::test]
-async fn a_node_is_attested_before_the_first_request() {
+async fn node_is_attested_before_first_request() {
     let (quote, key) = canned();
     let keys = Keys::generate().with_node(key);
     let server = Server::start(&keys, answers(&quote)).await;
@@ -66,7 +66,7 @@ async fn a_node_is_attested_before_the_first_request() {
 }
 
 #[tokio::test]
-async fn no_request_is_sent_to_a_node_that_fails_attestation() {
+async fn no_request_is_sent_to_node_that_fails_attestation() {
     let (quote, key) = canned();
     let keys = Keys::generate();
     let own = keys.with_node(key);
@@ -102,7 +102,7 @@ async fn no_request_is_sent_to_a_node_that_fails_attestation() {
 }
 
 #[tokio::test]
-async fn a_replacement_node_is_attested_too() {
+async fn replacement_node_is_attested_too() {
     let (quote, key) = canned();
     let other = Keys::generate();
     let keys = other.with_node(key);
@@ -123,7 +123,7 @@ async fn a_replacement_node_is_attested_too() {
 }
 
 #[tokio::test]
-async fn trust_on_first_use_returns_the_join_policy_that_the_node_meets() {
+async fn trust_on_first_use_returns_join_policy_that_node_meets() {
     let (quote, key) = canned();
     let keys = Keys::generate().with_node(key);
     let other = "ab".repeat(32);

@@ -62,7 +62,7 @@ async fn ticks<T>(work: impl Future<Output = T>) -> (T, u32) {
 }
 
 #[tokio::test(flavor = "current_thread")]
-async fn a_slow_key_authenticates_connections_without_blocking_the_runtime() {
+async fn slow_key_authenticates_tls_without_blocking_runtime() {
     let keys = Keys::generate();
     for curve in [Curve::P256, Curve::P384, Curve::P521] {
         let (certificate, identity) = member(curve, false);
@@ -76,7 +76,7 @@ async fn a_slow_key_authenticates_connections_without_blocking_the_runtime() {
 }
 
 #[tokio::test(flavor = "current_thread")]
-async fn a_slow_key_signs_requests_without_blocking_the_runtime() {
+async fn slow_key_signs_requests_without_blocking_runtime() {
     let (certificate, identity) = member(Curve::P384, false);
     let (message, ticks) = ticks(identity.sign_request("ballot", Some("p"), b"{}")).await;
     let message = Sign1::from_bytes(&message.unwrap()).unwrap();
@@ -86,7 +86,7 @@ async fn a_slow_key_signs_requests_without_blocking_the_runtime() {
 }
 
 #[tokio::test]
-async fn the_error_of_a_key_is_that_of_the_connection() {
+async fn signer_error_is_returned_from_request() {
     let keys = Keys::generate();
     let (certificate, identity) = member(Curve::P384, true);
     let server = Server::for_member(&keys, answers(), &certificate).await;
@@ -100,7 +100,7 @@ async fn the_error_of_a_key_is_that_of_the_connection() {
 }
 
 #[test]
-fn a_key_must_be_that_of_its_certificate() {
+fn external_key_must_match_certificate() {
     let (certificate, _) = member(Curve::P384, false);
     let key = SigningKey::generate(Curve::P384).unwrap();
     assert!(Identity::with_external_key(certificate, Arc::new(SlowKey { key, broken: false })).is_err());

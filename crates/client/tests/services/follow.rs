@@ -50,7 +50,7 @@ async fn after_coming_back(comes_back: Answers) -> Result<u64, ClientError> {
 }
 
 #[tokio::test]
-async fn d31_following_resumes_only_if_the_last_entry_still_exists() {
+async fn d31_stream_resumes_only_if_last_entry_still_exists() {
     let page = |event: &str| (AT_7.to_owned(), ("200 OK", "", format!(r#"{{"value":[{event}]}}"#)));
     let with = |committed: &str, there: &str| {
         let mut answers = answers(committed, 8, &event(8, "b"));

@@ -72,13 +72,13 @@ fn answers(status: &'static str, headers: &'static str, body: &str) -> Answers {
 }
 
 #[tokio::test]
-async fn a_request_that_a_busy_service_has_refused_is_sent_again() {
+async fn request_rejected_by_busy_service_is_retried() {
     let world = World::with("503 X", BUSY).await;
     assert_eq!(world.post_until_answered(false).await.unwrap().status, 200);
 }
 
 #[tokio::test]
-async fn an_unknown_outcome_is_repeated_only_if_that_has_no_further_effect() {
+async fn unknown_outcome_is_retried_only_for_idempotent_request() {
     for (status, body) in [("503 X", UNCERTAIN), (SILENCE, "")] {
         let world = World::with(status, body).await;
         match world.post(false).await {
@@ -91,7 +91,7 @@ async fn an_unknown_outcome_is_repeated_only_if_that_has_no_further_effect() {
 }
 
 #[tokio::test]
-async fn a_service_that_is_busy_after_a_lost_answer_leaves_the_outcome_unknown() {
+async fn busy_response_after_lost_response_leaves_outcome_unknown() {
     let world = World::with(SILENCE, "").await;
     let becomes_busy = async {
         while world.arrived() == 0 {
@@ -104,7 +104,7 @@ async fn a_service_that_is_busy_after_a_lost_answer_leaves_the_outcome_unknown()
 }
 
 #[tokio::test]
-async fn a_service_that_was_put_back_gets_no_further_request() {
+async fn rolled_back_service_receives_no_further_requests() {
     let world = World::with("200 OK", "{}").await;
     let shown = receipt(&world.keys, 1);
     let mut before = answers("200 OK", "x-ms-ccf-transaction-id: 2.5\r\n", "{}");
@@ -125,7 +125,7 @@ async fn a_service_that_was_put_back_gets_no_further_request() {
 }
 
 #[tokio::test]
-async fn an_open_service_goes_on_at_a_node_that_was_added_since() {
+async fn live_service_fails_over_to_newly_added_node() {
     let world = World::with("200 OK", "{}").await;
     let added = Server::start(&world.keys, answers("200 OK", "", "{}")).await;
     world.post(false).await.unwrap();

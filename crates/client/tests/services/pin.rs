@@ -48,7 +48,7 @@ async fn reopen(
 }
 
 #[tokio::test]
-async fn d31_the_pinned_receipt_is_accepted() {
+async fn d31_pinned_receipt_is_accepted() {
     let keys = Keys::generate();
     let (directory, receipt) = pinned(&keys).await;
     reopen(&keys, directory.path(), ("200 OK", "", json(&receipt)))
@@ -57,7 +57,7 @@ async fn d31_the_pinned_receipt_is_accepted() {
 }
 
 #[tokio::test]
-async fn d31_another_receipt_is_a_fork_although_the_service_signed_it() {
+async fn d31_different_receipt_is_fork_even_if_validly_signed() {
     let keys = Keys::generate();
     let (directory, _) = pinned(&keys).await;
     let error = reopen(&keys, directory.path(), ("200 OK", "", json(&receipt(&keys, 2))))
@@ -73,7 +73,7 @@ async fn d31_another_receipt_is_a_fork_although_the_service_signed_it() {
 }
 
 #[tokio::test]
-async fn d31_a_missing_receipt_is_a_rollback() {
+async fn d31_missing_receipt_is_rollback() {
     let keys = Keys::generate();
     let (directory, _) = pinned(&keys).await;
     let body = r#"{"error":{"code":"TransactionPendingOrUnknown","message":"Unknown"}}"#;
@@ -89,7 +89,7 @@ async fn d31_a_missing_receipt_is_a_rollback() {
 }
 
 #[tokio::test]
-async fn d22_a_pending_index_or_an_error_is_not_a_rollback() {
+async fn d22_pending_index_or_server_error_is_not_rollback() {
     let keys = Keys::generate();
     let (directory, _) = pinned(&keys).await;
     let not_yet = ("202 ACCEPTED", "retry-after: 0\r\n", "indexing".into());
@@ -102,7 +102,7 @@ async fn d22_a_pending_index_or_an_error_is_not_a_rollback() {
 }
 
 #[tokio::test]
-async fn d31_an_override_forgets_the_pin() {
+async fn d31_forget_policy_discards_pin() {
     let keys = Keys::generate();
     let (directory, _) = pinned(&keys).await;
     let pin = directory.path().join("me/pin.json");
@@ -128,7 +128,7 @@ async fn d31_an_override_forgets_the_pin() {
 }
 
 #[tokio::test]
-async fn d31_losing_a_transaction_of_the_session_is_detected() {
+async fn d31_loss_of_transaction_seen_in_session_is_detected() {
     let keys = Keys::generate();
     let directory = tempfile::tempdir().unwrap();
     let body = r#"{"error":{"code":"TransactionInvalid","message":"Invalid"}}"#;
@@ -174,7 +174,7 @@ fn started_again(receipts: &[(&str, &Receipt)], status_of_2_9: &str) -> Answers 
 /// The pinned receipt predates the lost transaction, and the ledger continues in a new view, so only the last
 /// transaction seen reveals the loss.
 #[tokio::test]
-async fn d31_a_loss_after_the_pin_is_detected_in_the_next_view() {
+async fn d31_loss_after_pin_is_detected_in_next_view() {
     let keys = Keys::generate();
     let (directory, first) = pinned(&keys).await;
     let later = receipt(&keys, 3);
@@ -210,7 +210,7 @@ async fn d31_a_loss_after_the_pin_is_detected_in_the_next_view() {
 }
 
 #[tokio::test]
-async fn a_receipt_of_another_service_is_rejected() {
+async fn receipt_from_another_service_is_rejected() {
     let keys = Keys::generate();
     let other = Keys::generate();
     let (directory, mut receipt) = pinned(&keys).await;
@@ -222,7 +222,7 @@ async fn a_receipt_of_another_service_is_rejected() {
 }
 
 #[tokio::test]
-async fn d31_only_the_pinned_certificate_is_trusted() {
+async fn d31_only_pinned_certificate_is_trusted() {
     let keys = Keys::generate();
     let other = Keys::generate();
     let directory = tempfile::tempdir().unwrap();

@@ -42,7 +42,7 @@ async fn d56_only_requests_that_widen_access_are_conditional() {
 }
 
 #[tokio::test]
-async fn d56_earlier_precondition_is_not_read_again() {
+async fn d56_supplied_precondition_is_not_read_again() {
     let (server, service) = service("200 OK").await;
     let given = with_precondition("2.7".parse().ok(), service.set_consent("c", Switch::Enabled));
     given.await.unwrap();

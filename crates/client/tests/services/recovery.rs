@@ -80,7 +80,7 @@ fn read(path: &Path) -> String {
 }
 
 #[tokio::test]
-async fn a_profile_follows_a_service_that_its_members_have_recovered() {
+async fn profile_follows_service_recovered_by_its_members() {
     let pinned = Pinned::new().await;
     let Consortium { ada, grace, operator } = &pinned.consortium;
     let next = Keys::generate();
@@ -113,7 +113,7 @@ async fn a_profile_follows_a_service_that_its_members_have_recovered() {
 }
 
 #[tokio::test]
-async fn a_new_identity_without_the_signatures_of_known_members_is_refused() {
+async fn new_identity_without_known_member_signatures_is_rejected() {
     let pinned = Pinned::new().await;
     let Consortium { ada, grace, .. } = &pinned.consortium;
     let next = Keys::generate();
@@ -164,7 +164,7 @@ async fn a_new_identity_without_the_signatures_of_known_members_is_refused() {
 
 /// Grace holds a recovery share but cannot vote, so Ada's signature is enough even though the threshold is two.
 #[tokio::test]
-async fn all_members_with_a_vote_are_enough() {
+async fn signatures_of_all_voting_members_are_sufficient() {
     let pinned = Pinned::new().await;
     let Consortium { ada, grace, .. } = &pinned.consortium;
     let next = Keys::generate();
@@ -184,7 +184,7 @@ async fn all_members_with_a_vote_are_enough() {
 }
 
 #[tokio::test]
-async fn a_recovered_ledger_without_the_pinned_transaction_is_refused() {
+async fn recovered_ledger_without_pinned_transaction_is_rejected() {
     let pinned = Pinned::new().await;
     let Consortium { operator, .. } = &pinned.consortium;
     let next = Keys::generate();
@@ -224,7 +224,7 @@ async fn a_recovered_ledger_without_the_pinned_transaction_is_refused() {
 }
 
 #[tokio::test]
-async fn a_node_without_evidence_is_refused_after_a_recovery_too() {
+async fn recovered_node_without_evidence_is_rejected() {
     let pinned = Pinned::new().await;
     let Consortium { operator, .. } = &pinned.consortium;
     let next = Keys::generate();
@@ -244,7 +244,7 @@ async fn a_node_without_evidence_is_refused_after_a_recovery_too() {
 }
 
 #[tokio::test]
-async fn several_recoveries_are_followed_at_once() {
+async fn profile_follows_multiple_recoveries_in_one_open() {
     let pinned = Pinned::new().await;
     let Consortium { ada, grace, operator } = &pinned.consortium;
     let second = Keys::generate();
@@ -270,7 +270,7 @@ async fn several_recoveries_are_followed_at_once() {
 }
 
 #[tokio::test]
-async fn a_service_that_is_being_recovered_is_not_open_yet() {
+async fn opening_recovering_service_returns_recovering_error() {
     let pinned = Pinned::new().await;
     let next = Keys::generate();
     let mut answers = pinned.consortium.answers(&next.service, &pinned.receipt);
@@ -297,7 +297,7 @@ async fn a_service_that_is_being_recovered_is_not_open_yet() {
 
 /// Profiles created by older versions have a pinned receipt but no member certificates.
 #[tokio::test]
-async fn the_members_are_read_at_the_next_contact_with_the_trusted_service() {
+async fn member_certificates_are_stored_on_next_trusted_contact() {
     let pinned = Pinned::new().await;
     let known = pinned.directory.path().join("me/service.json");
     let Consortium { operator, .. } = &pinned.consortium;
@@ -325,7 +325,7 @@ async fn the_members_are_read_at_the_next_contact_with_the_trusted_service() {
 /// Otherwise a host could create a second service by starting a copy of a running service and directing the members to
 /// it.
 #[tokio::test]
-async fn a_profile_stays_while_a_majority_of_the_earlier_service_answers_at_an_address_that_it_has_left() {
+async fn profile_does_not_switch_while_original_has_quorum_at_old_url() {
     let pinned = Pinned::new().await;
     let next = Keys::generate();
     let opening = Opening::proposed(&pinned.consortium.operator, &pinned.keys, &next);

@@ -27,7 +27,7 @@ async fn write(connection: &Connection) -> client::Result<u16> {
 }
 
 #[tokio::test]
-async fn a_write_follows_a_redirect_to_the_primary() {
+async fn write_follows_redirect_to_primary() {
     let keys = Keys::generate();
     let primary = primary(&keys).await;
     let backup = redirecting(&keys, format!("{}{DRAFT}", primary.url)).await;
@@ -50,7 +50,7 @@ async fn a_write_follows_a_redirect_to_the_primary() {
 }
 
 #[tokio::test]
-async fn nothing_is_sent_to_a_target_that_is_no_node_of_the_service() {
+async fn nothing_is_sent_to_redirect_target_outside_service() {
     let keys = Keys::generate();
     let other = Keys::generate();
     let intercepted = primary(&other).await;
@@ -62,7 +62,7 @@ async fn nothing_is_sent_to_a_target_that_is_no_node_of_the_service() {
 }
 
 #[tokio::test]
-async fn only_redirects_to_the_same_path_are_followed() {
+async fn only_redirects_to_same_path_are_followed() {
     let keys = Keys::generate();
     let primary = primary(&keys).await;
     for location in [format!("{}/app/other", primary.url), DRAFT.to_owned()] {

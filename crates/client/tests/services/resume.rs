@@ -88,7 +88,7 @@ async fn check(keys: &Keys, member: &Member, server: &Server) -> Result<(Service
 }
 
 #[tokio::test]
-async fn d31_a_restart_is_signed_after_all_pins_were_shown_with_it() {
+async fn d31_restart_is_signed_after_all_pins_are_verified() {
     let keys = Keys::generate();
     let before = receipt(&keys, 1);
     let after = receipt(&keys, 2);
@@ -112,7 +112,7 @@ async fn d31_a_restart_is_signed_after_all_pins_were_shown_with_it() {
 }
 
 #[tokio::test]
-async fn d31_a_host_with_two_copies_gets_no_signature() {
+async fn d31_host_with_two_copies_gets_no_signature() {
     let keys = Keys::generate();
     let before = receipt(&keys, 1);
     let after = receipt(&keys, 2);
@@ -136,7 +136,7 @@ async fn d31_a_host_with_two_copies_gets_no_signature() {
 }
 
 #[tokio::test]
-async fn d31_a_transaction_after_the_end_of_the_ledger_is_missing() {
+async fn d31_transaction_beyond_end_of_ledger_is_reported_missing() {
     let keys = Keys::generate();
     let lost = receipt(&keys, 1);
     let member = Member::with_pins(&[("2.9", &lost)]);
@@ -147,7 +147,7 @@ async fn d31_a_transaction_after_the_end_of_the_ledger_is_missing() {
 }
 
 #[tokio::test]
-async fn d31_a_profile_that_saw_nothing_before_the_restart_does_not_sign() {
+async fn d31_profile_without_pre_restart_history_does_not_sign() {
     let keys = Keys::generate();
     let after = receipt(&keys, 2);
     for pins in [&[("4.9", &after)][..], &[]] {
@@ -167,7 +167,7 @@ async fn d31_a_profile_that_saw_nothing_before_the_restart_does_not_sign() {
 }
 
 #[tokio::test]
-async fn nothing_awaits_a_member_of_a_service_that_restarts_without_members() {
+async fn unwitnessed_restart_needs_no_signature() {
     let keys = Keys::generate();
     let member = Member::with_pins(&[]);
     for answer in [

@@ -274,7 +274,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn additional_data_comes_first() {
+    fn stream_rejects_late_aad_and_counter_overflow() {
         let mut stream = AesKey::from_bytes([3; 32]).unwrap().gcm_stream(&[1; 12]).unwrap();
         stream.aad(b"first").unwrap();
         stream.encrypt(&mut []).unwrap();

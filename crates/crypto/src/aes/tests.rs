@@ -4,7 +4,7 @@ use super::*;
 use crate::aes::stream::PIECE;
 
 #[test]
-fn a_blob_opens_only_unchanged_and_with_its_data() {
+fn open_blob_rejects_tampering_and_wrong_aad() {
     let key = AesKey::generate().unwrap();
     let blob = key.seal_blob([7; 12], b"aad", b"secret").unwrap();
     assert_eq!(&**key.open_blob(b"aad", &blob).unwrap(), b"secret");
@@ -88,7 +88,7 @@ proptest! {
 }
 
 #[test]
-fn pieces_larger_than_the_scratch_buffer() {
+fn stream_handles_chunks_larger_than_scratch_buffer() {
     let key = AesKey::from_bytes([3; 32]).unwrap();
     for length in [PIECE - 1, PIECE, PIECE + 1, 3 * PIECE + 17] {
         let plain: Vec<u8> = (0..length).map(|at| at as u8).collect();
@@ -106,7 +106,7 @@ fn pieces_larger_than_the_scratch_buffer() {
 
 /// NIST GCM test vectors (McGrew and Viega), cases 13 to 16: AES-256 with 12-byte IVs.
 #[test]
-fn known_answers() {
+fn stream_matches_nist_test_vectors() {
     let key = "feffe9928665731c6d6a8f9467308308feffe9928665731c6d6a8f9467308308";
     let plain = "d9313225f88406e5a55909c5aff5269a86a7a9531534f7da2e4c303d8a318a72\
                  1c3c0c95956809532fcf0e2449a6b525b16aedf5aa0de657ba637b391aafd255";

@@ -39,7 +39,7 @@ fn opened(identities: &[Identity], sealed: &[u8]) -> Result<Vec<u8>, AgeError> {
 }
 
 #[test]
-fn files_and_keys_of_age_are_read() {
+fn reads_files_and_keys_from_age_cli() {
     let keys = read_key_file(KEY_FILE).unwrap();
     assert_eq!(opened(&keys, &hex::decode(OF_AGE).unwrap()).unwrap(), b"row 1\n");
     let written = keys[0].to_key_file().unwrap();
@@ -51,7 +51,7 @@ fn files_and_keys_of_age_are_read() {
 }
 
 #[test]
-fn files_of_any_length_are_restored_for_each_recipient() {
+fn files_of_any_length_round_trip_for_each_recipient() {
     let keys = [(); 2].map(|()| Identity::generate().unwrap());
     let recipients = keys.each_ref().map(Identity::recipient);
     for length in [0, 1, CHUNK - 1, CHUNK, CHUNK + 1, 3 * CHUNK, 3 * CHUNK + 5] {
@@ -66,7 +66,7 @@ fn files_of_any_length_are_restored_for_each_recipient() {
 }
 
 #[test]
-fn a_label_is_read_by_those_who_open_the_file() {
+fn label_is_encrypted_and_readable_by_recipient() {
     let key = [Identity::generate().unwrap()];
     for label in [&b""[..], b"patients", &[b'x'; 32], &data(3000)] {
         let mut encryptor = Encryptor::labelled(&[key[0].recipient()], label, Vec::new()).unwrap();
@@ -80,7 +80,7 @@ fn a_label_is_read_by_those_who_open_the_file() {
 }
 
 #[test]
-fn a_file_is_read_from_any_byte_on() {
+fn decrypts_from_any_offset() {
     let key = [Identity::generate().unwrap()];
     for length in [0, 1, CHUNK, CHUNK + 1, 3 * CHUNK, 3 * CHUNK + 5] {
         let file = sealed(&[key[0].recipient()], &data(length));
@@ -112,7 +112,7 @@ fn a_file_is_read_from_any_byte_on() {
 }
 
 #[test]
-fn modified_and_truncated_files_are_refused_with_the_reason() {
+fn modified_and_truncated_files_fail_with_reason() {
     let key = [Identity::generate().unwrap()];
     let file = sealed(&[key[0].recipient()], &data(2 * CHUNK + 5));
     let end = file.len() - (2 * CHUNK + 5 + 3 * TAG);
@@ -141,7 +141,7 @@ fn modified_and_truncated_files_are_refused_with_the_reason() {
 }
 
 #[test]
-fn mistyped_keys_are_refused_and_never_repeated() {
+fn invalid_keys_are_rejected_without_being_echoed() {
     let line = KEY_FILE.lines().last().unwrap();
     for (text, says) in [
         ("", "no key"),
@@ -171,7 +171,7 @@ const TAG: usize = 16;
 /// Runs the C2SP/CCTV test vectors, which cover valid and invalid headers and payloads.
 #[test]
 #[ignore = "needs ../shared/testdata/age"]
-fn the_published_vectors_have_their_results() {
+fn matches_published_test_vectors() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/testdata/age");
     let files = fs::read_dir(&directory).unwrap();
     let mut count = 0;

@@ -205,7 +205,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn signatures_of_ed25519_keys_are_verified() {
+    fn verify_peer_supports_ed25519() {
         let [key, other] = [(); 2].map(|()| KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap());
         let public = |key: &KeyPair| PeerPublicKey::from_spki_der(&key.subject_public_key_info()).unwrap();
         let signed = CoseSign1Builder::new()

@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_is_read_from_any_byte() {
+    fn versioned_file_reads_from_any_offset() {
         for length in [0, 1, PIECE, PIECE + 1, 3 * PIECE + 5] {
             let file = data(length);
             let version = DataVersion::of(&*file, length as u64).unwrap();
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn another_file_is_refused_before_a_byte_of_it_is_returned() {
+    fn modified_chunk_is_rejected_before_its_data_is_returned() {
         let file = data(2 * PIECE + 5);
         let version = DataVersion::of(&*file, file.len() as u64).unwrap();
         let mut changed = file.clone();
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn the_digests_of_long_files_fit_into_a_secret() {
+    fn chunk_count_is_bounded_for_large_files() {
         assert_eq!(piece_of(5), MIN_PIECE);
         assert_eq!(piece_of(MAX_PIECES * MIN_PIECE), MIN_PIECE);
         for length in [MAX_PIECES * MIN_PIECE + 1, 1 << 40, 3 << 45] {

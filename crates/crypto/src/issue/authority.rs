@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn leaf_certificates_support_any_key_and_are_no_authorities() {
+    fn leaf_certificates_accept_rsa_and_ecdsa_and_are_not_cas() {
         let (key, certificate) = made();
         let names = ["dNSName:x.example.com".to_owned(), "iPAddress:1.2.3.4".to_owned()];
         let rsa = crate::RsaKey::generate().unwrap().public_pem().unwrap();
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_of_an_earlier_service_lead_to_the_current_one() {
+    fn previous_service_nodes_chain_to_current_service() {
         let earlier_key = key();
         let current_key = key();
         let node = key();
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn an_authority_certifies_a_service_for_clients_that_know_only_the_authority() {
+    fn cross_signed_service_chains_nodes_to_authority() {
         let (service_key, node, authority_key) = (key(), key(), key());
         let service = service_certificate(&service_key, "My Service", VALIDITY).unwrap();
         let node = node_certificate(node.public(), "n", &[], VALIDITY, &service_key, &service).unwrap();

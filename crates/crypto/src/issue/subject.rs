@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn subject_attributes_have_the_types_of_the_standard() {
+    fn subject_attributes_use_rfc_5280_string_types() {
         let key = SigningKey::generate(Curve::P384).unwrap();
         let subject = parse("C=DE, ST=Bayern, L=München, O=Ä, OU=b, CN=c").unwrap();
         let made = params(subject, Validity { from: 0, days: 1 })
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn subject_attributes_have_the_lengths_of_the_standard() {
+    fn subject_attributes_enforce_rfc_5280_lengths() {
         for (name, most) in [("CN", 64), ("O", 64), ("OU", 64), ("L", 128), ("ST", 128)] {
             assert!(parse(&format!("{name}={}", "é".repeat(most))).is_ok(), "{name}");
             let refused = refusal(&format!("{name}={}", "é".repeat(most + 1)));
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn all_forms_of_a_start() {
+    fn validity_parses_all_start_time_formats() {
         for (text, from) in [
             ("2026-11-24 03:47:50", 1_795_492_070),
             ("261124034750Z", 1_795_492_070),
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn other_texts_are_refused() {
+    fn validity_rejects_malformed_start_times() {
         for text in [
             "",
             "now",

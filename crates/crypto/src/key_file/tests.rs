@@ -133,7 +133,7 @@ fn each_accessor_selects_its_own_kind_of_key() {
 }
 
 #[test]
-fn a_private_key_is_known_by_its_public_key() {
+fn public_keys_are_derived_from_private_keys() {
     let derived = |text: &str| read("key", text.as_bytes()).unwrap().derived_public_keys();
     let key = SigningKey::generate(Curve::P384).unwrap();
     let public = key.public().spki_der().to_vec();
@@ -147,7 +147,7 @@ fn a_private_key_is_known_by_its_public_key() {
 }
 
 #[test]
-fn the_end_entity_certificate_is_found_in_a_chain() {
+fn end_entity_certificate_is_selected_from_chain() {
     let [root, leaf, other] = [(); 3].map(|()| SigningKey::generate(Curve::P256).unwrap());
     let authority = self_signed(&root, "authority", &[], VALIDITY).unwrap();
     let issued = crate::issue::node_certificate(leaf.public(), "CN=leaf", &[], VALIDITY, &root, &authority).unwrap();
@@ -180,7 +180,7 @@ fn the_end_entity_certificate_is_found_in_a_chain() {
 }
 
 #[test]
-fn error_names_the_actual_contents_of_the_file() {
+fn error_describes_actual_file_contents() {
     let key = SigningKey::generate(Curve::P256).unwrap();
     let certificate = |bytes: &[u8]| {
         read("a.pem", bytes)
@@ -215,7 +215,7 @@ fn error_names_the_actual_contents_of_the_file() {
 }
 
 #[test]
-fn a_shell_parses_the_word_as_the_text() {
+fn shell_word_round_trips_through_shell() {
     for text in [
         "größe/b-1.pem",
         "--digest=ab",
@@ -235,7 +235,7 @@ fn a_shell_parses_the_word_as_the_text() {
 }
 
 #[test]
-fn words_are_quoted_only_if_they_need_it() {
+fn shell_path_quotes_only_when_needed() {
     for (path, word) in [
         ("/srv/cgs/node.json", "/srv/cgs/node.json"),
         ("a=b.pem", "a=b.pem"),
@@ -249,7 +249,7 @@ fn words_are_quoted_only_if_they_need_it() {
 }
 
 #[test]
-fn the_key_of_a_recovery_share_is_read() {
+fn decryption_key_reads_rsa_private_key() {
     let (public, private) = generate_rsa_pair().unwrap();
     let key = |bytes: &[u8]| read("a.pem", bytes).and_then(|file| file.decryption_key(&|| Err("no passphrase".into())));
     let encrypted = wrap::rsa_oaep_encrypt(&public, b"share").unwrap();

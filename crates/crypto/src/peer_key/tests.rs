@@ -48,7 +48,7 @@ fn rsa() -> (PeerPublicKey, Zeroizing<String>) {
 }
 
 #[test]
-fn rsa_with_either_padding() {
+fn verifies_rsa_pkcs1_and_pss_signatures() {
     let (public, private) = generate_rsa_pair().unwrap();
     check(Scheme::RS256, &public, &sign_rs256(&private, b"message").unwrap());
     let key = RsaKeyPair::from_pkcs8(pem::parse(&*private).unwrap().contents()).unwrap();
@@ -64,7 +64,7 @@ fn rsa_with_either_padding() {
 }
 
 #[test]
-fn ecdsa_with_key_or_certificate() {
+fn verifies_ecdsa_with_key_or_certificate() {
     let of = |curve, algorithm: &'static EcdsaSigningAlgorithm| {
         let key = SigningKey::generate(curve).unwrap();
         let pair = EcdsaKeyPair::from_pkcs8(algorithm, &key.to_pkcs8_der().unwrap()).unwrap();
@@ -93,7 +93,7 @@ fn ecdsa_with_key_or_certificate() {
 }
 
 #[test]
-fn ecdsa_on_p384_with_sha_256() {
+fn verifies_p384_signature_with_sha256() {
     // The signature was generated with `openssl dgst -sha256 -sign`, then r and s were each padded to 48 bytes.
     let key = include_str!("p384.pem");
     let signature = hex::decode(include_str!("p384.sig").trim()).unwrap();
@@ -101,7 +101,7 @@ fn ecdsa_on_p384_with_sha_256() {
 }
 
 #[test]
-fn only_p256_signs_tokens() {
+fn es256_accepts_only_p256_keys() {
     for (curve, good) in [(Curve::P256, true), (Curve::P384, false), (Curve::P521, false)] {
         let signer = SigningKey::generate(curve).unwrap();
         let signature = signer.sign(b"m").unwrap();
@@ -112,7 +112,7 @@ fn only_p256_signs_tokens() {
 }
 
 #[test]
-fn ed25519() {
+fn verifies_ed25519_signatures() {
     let key = Ed25519KeyPair::generate().unwrap();
     let x = key.public_key().as_ref().try_into().unwrap();
     let public = KeyParts::Okp {
@@ -151,7 +151,7 @@ fn keys_from_components_equal_keys_from_der() {
 }
 
 #[test]
-fn weak_and_odd_rsa_keys_are_refused() {
+fn weak_and_malformed_rsa_keys_are_rejected() {
     let refused = |n: Vec<u8>, e: &[u8]| PeerPublicKey::from_rsa(&n, e).unwrap_err().to_string();
     assert!(refused(vec![0xff; 128], &[1, 0, 1]).contains("1024 bits, but must have between 2048 and 8192"));
     assert!(refused(vec![0xff; 1025], &[1, 0, 1]).contains("8200 bits"));
@@ -164,7 +164,7 @@ fn weak_and_odd_rsa_keys_are_refused() {
 
 proptest! {
     #[test]
-    fn any_bytes_are_a_key_or_an_error(der: Vec<u8>, n: Vec<u8>, e: Vec<u8>, text: String, signature: Vec<u8>) {
+    fn parsing_arbitrary_input_never_panics(der: Vec<u8>, n: Vec<u8>, e: Vec<u8>, text: String, signature: Vec<u8>) {
         prop_assert!(PeerPublicKey::from_pem(&text).is_err());
         let _ = PeerPublicKey::from_rsa(&n, &e);
         if let Ok(key) = PeerPublicKey::from_spki_der(&der) {

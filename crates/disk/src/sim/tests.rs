@@ -29,7 +29,7 @@ fn synced_data_survives_every_crash() {
 }
 
 #[test]
-fn an_unsynced_write_is_lost_kept_or_torn() {
+fn unsynced_write_is_lost_preserved_or_torn() {
     let mut outcomes = HashSet::new();
     for seed in 0..200 {
         let (disk, mut file) = durable_file();
@@ -55,7 +55,7 @@ fn an_unsynced_write_is_lost_kept_or_torn() {
 }
 
 #[test]
-fn an_unsynced_name_is_lost_or_kept() {
+fn unsynced_directory_entry_is_lost_or_preserved() {
     let survivors = |seed| {
         let (disk, _file) = durable_file();
         let mut other = disk.create_new(Path::new("/other")).unwrap();
@@ -77,7 +77,7 @@ fn an_unsynced_name_is_lost_or_kept() {
 }
 
 #[test]
-fn a_rename_applies_to_the_right_file() {
+fn surviving_rename_applies_to_renamed_file_only() {
     for seed in 0..200 {
         let (disk, _file) = durable_file();
         disk.remove(path()).unwrap();
@@ -92,7 +92,7 @@ fn a_rename_applies_to_the_right_file() {
 }
 
 #[test]
-fn an_unsynced_removal_may_come_back() {
+fn unsynced_removal_may_be_undone_by_crash() {
     let left = |seed| {
         let (disk, _file) = durable_file();
         disk.remove(path()).unwrap();
@@ -103,7 +103,7 @@ fn an_unsynced_removal_may_come_back() {
 }
 
 #[test]
-fn a_directory_needs_its_parent_synced() {
+fn new_directory_is_durable_only_after_parent_sync() {
     let left = |seed, sync| {
         let disk = SimDisk::new();
         disk.create_dir(Path::new("/dir")).unwrap();
@@ -119,7 +119,7 @@ fn a_directory_needs_its_parent_synced() {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_crash() {
+fn crash_is_deterministic_for_same_seed() {
     let crash = |seed| {
         let (disk, mut file) = durable_file();
         file.write_at(0, &[b'b'; 1700]).unwrap();
@@ -132,7 +132,7 @@ fn the_same_seed_gives_the_same_crash() {
 }
 
 #[test]
-fn a_crashed_disk_fails_all_calls() {
+fn crashed_disk_fails_all_calls() {
     let (disk, mut file) = durable_file();
     let _next = disk.crash(0);
     assert!(file.write_at(0, b"x").is_err());
@@ -142,7 +142,7 @@ fn a_crashed_disk_fails_all_calls() {
 }
 
 #[test]
-fn operations_fail_after_the_configured_number() {
+fn operations_fail_after_configured_count() {
     let (disk, mut file) = durable_file();
     assert_eq!(disk.operations(), 4);
     disk.fail_after(2);
@@ -154,7 +154,7 @@ fn operations_fail_after_the_configured_number() {
 }
 
 #[test]
-fn a_failed_sync_poisons_the_file_and_loses_its_data() {
+fn failed_sync_poisons_file_and_loses_its_data() {
     let (disk, mut file) = durable_file();
     disk.fail_sync_after(0);
     file.write_at(0, b"lost").unwrap();
@@ -173,7 +173,7 @@ fn a_failed_sync_poisons_the_file_and_loses_its_data() {
 }
 
 #[test]
-fn an_ignored_sync_makes_nothing_durable() {
+fn ignored_sync_does_not_make_data_durable() {
     let lost = |seed| {
         let (disk, mut file) = durable_file();
         disk.ignore_syncs("content");
@@ -185,7 +185,7 @@ fn an_ignored_sync_makes_nothing_durable() {
 }
 
 #[test]
-fn a_restart_keeps_unsynced_data() {
+fn restart_preserves_unsynced_data() {
     let (disk, mut file) = durable_file();
     let _lock = disk.lock(Path::new("/lock")).unwrap();
     file.write_at(0, b"b").unwrap();
@@ -201,7 +201,7 @@ fn a_restart_keeps_unsynced_data() {
 }
 
 #[test]
-fn a_copy_is_independent() {
+fn disk_copy_is_independent() {
     let (disk, mut file) = durable_file();
     let _lock = disk.lock(Path::new("/lock")).unwrap();
     file.write_at(0, b"b").unwrap();
@@ -227,7 +227,7 @@ fn a_copy_is_independent() {
 }
 
 #[test]
-fn an_injected_error_occurs_once_and_changes_nothing() {
+fn injected_error_occurs_once_and_has_no_effect() {
     let (disk, mut file) = durable_file();
     disk.fail_operation(1, DiskFault::InputOutput);
     file.write_at(0, b"b").unwrap();
@@ -270,7 +270,7 @@ fn an_injected_error_occurs_once_and_changes_nothing() {
 }
 
 #[test]
-fn a_failed_directory_sync_makes_the_disk_read_only() {
+fn failed_directory_sync_makes_disk_read_only() {
     let (disk, mut file) = durable_file();
     disk.fail_sync_after(0);
     disk.sync_dir(Path::new("/"), "name").unwrap_err();
@@ -281,7 +281,7 @@ fn a_failed_directory_sync_makes_the_disk_read_only() {
 }
 
 #[test]
-fn a_full_disk_allows_operations_that_need_no_space() {
+fn full_disk_allows_operations_that_need_no_space() {
     let (disk, mut file) = durable_file();
     disk.fail_operation(0, DiskFault::NoSpace);
     file.write_at(1999, b"z").unwrap();
@@ -300,7 +300,7 @@ fn a_full_disk_allows_operations_that_need_no_space() {
 }
 
 #[test]
-fn a_delayed_sync_takes_effect_after_later_operations() {
+fn delayed_sync_takes_effect_after_later_operations() {
     let survives = |operations: usize, seed| {
         let (disk, mut file) = durable_file();
         disk.delay_syncs("late", 1);
@@ -316,7 +316,7 @@ fn a_delayed_sync_takes_effect_after_later_operations() {
 }
 
 #[test]
-fn the_trace_has_every_change() {
+fn trace_records_every_change() {
     let (disk, _file) = durable_file();
     disk.remove(path()).unwrap();
     let actions: Vec<_> = disk.trace().into_iter().map(|(action, _)| action).collect();
@@ -325,7 +325,7 @@ fn the_trace_has_every_change() {
 }
 
 #[test]
-fn a_lock_has_one_holder() {
+fn lock_is_exclusive() {
     let disk = SimDisk::new();
     let held = disk.lock(Path::new("/lock")).unwrap();
     assert!(matches!(disk.lock(Path::new("/lock")), Err(DiskError::Locked { .. })));
@@ -336,7 +336,7 @@ fn a_lock_has_one_holder() {
 proptest! {
     /// Without a crash, the simulated disk behaves like a real disk.
     #[test]
-    fn reads_like_a_real_disk(writes in prop::collection::vec((0_u64..3000, prop::collection::vec(any::<u8>(), 0..700)), 0..20)) {
+    fn simulated_disk_matches_real_disk(writes in prop::collection::vec((0_u64..3000, prop::collection::vec(any::<u8>(), 0..700)), 0..20)) {
         let dir = tempfile::tempdir().unwrap();
         let real_path = dir.path().join("file");
         let disk = SimDisk::new();

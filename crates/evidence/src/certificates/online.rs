@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn types_are_those_of_ccf() {
+    fn server_types_match_ccf_configuration() {
         for (name, address, expected) in [
             ("AMD", None, Some(Online::Amd("https://kdsintf.amd.com".into()))),
             (

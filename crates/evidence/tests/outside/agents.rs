@@ -39,7 +39,7 @@ fn bound(document: &Document, key: &str) {
 }
 
 #[tokio::test]
-async fn a_container_s_agent_receives_the_key() {
+async fn skr_agent_receives_public_key() {
     let server = answering(&container());
     let agent = SkrAgent::at(&format!("{}/", server.url)).unwrap();
     let document = agent.evidence(b"a key", None).await.unwrap();
@@ -61,7 +61,7 @@ async fn a_container_s_agent_receives_the_key() {
 }
 
 #[tokio::test]
-async fn a_machine_s_agent_receives_the_digest_of_the_key() {
+async fn cvm_agent_receives_key_digest() {
     let server = answering(&machine());
     let document = CvmAgent::at(&server.url)
         .unwrap()
@@ -101,7 +101,7 @@ fn base64(value: &Value) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn evidence_of_the_other_platform_is_refused() {
+async fn evidence_from_wrong_platform_is_rejected() {
     let server = answering(&machine());
     let error = SkrAgent::at(&server.url)
         .unwrap()
@@ -129,7 +129,7 @@ async fn evidence_of_the_other_platform_is_refused() {
 }
 
 #[tokio::test]
-async fn errors_name_the_agent() {
+async fn errors_include_agent_url() {
     for (reply, expected) in [
         (Reply::Status(500), "/attest/combined responded with status 500"),
         (Reply::Status(204), "responded with status 204"),
@@ -177,7 +177,7 @@ async fn long_error_bodies_are_truncated() {
 }
 
 #[tokio::test]
-async fn the_first_reachable_agent_is_used() {
+async fn first_reachable_agent_is_used() {
     let machine = answering(&machine());
     let silent = "http://127.0.0.1:9";
     let at = |url: &str| Box::new(CvmAgent::within(url, LIMIT).unwrap()) as Box<dyn Source>;

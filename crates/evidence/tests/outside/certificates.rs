@@ -73,7 +73,7 @@ async fn chains_from_amd_are_cached() {
 }
 
 #[tokio::test]
-async fn the_certificate_of_a_vlek_comes_from_the_host() {
+async fn vlek_certificate_must_come_from_host() {
     let server = amd();
     let certificates = asking(Online::Amd(server.url.clone()));
     let (chip, _, whole) = parts("vlek");
@@ -106,7 +106,7 @@ fn thim(chip: &crypto::Certificate, authorities: &str) -> Server {
 }
 
 #[tokio::test]
-async fn thim_has_the_chain_of_this_machine() {
+async fn chain_is_fetched_from_thim() {
     let (chip, authorities, whole) = parts("genoa");
     let server = thim(&chip, &authorities);
     let certificates = asking(Online::Thim(server.url.clone()));
@@ -121,7 +121,7 @@ async fn thim_has_the_chain_of_this_machine() {
 
 /// Azure's cache is CCF's default server type. It responds with the chain itself.
 #[tokio::test]
-async fn azure_s_cache_has_the_chains_of_its_chips() {
+async fn chain_is_fetched_from_azure_cache() {
     let (_, _, whole) = parts("genoa");
     let answer = whole.clone();
     let server = Server::start(move |_| Reply::Ok(answer.clone().into_bytes()));
@@ -135,7 +135,7 @@ async fn azure_s_cache_has_the_chains_of_its_chips() {
 }
 
 #[tokio::test]
-async fn servers_are_used_in_order_until_one_has_the_chain() {
+async fn servers_are_tried_in_order_until_chain_is_found() {
     let (_, _, stale) = parts("milan-v2");
     let outdated = Server::start(move |_| Reply::Ok(stale.clone().into_bytes()));
     let missing = Server::start(|_| Reply::Said(404, "x-a: b", "no such\u{1b}[31m chip"));
@@ -167,7 +167,7 @@ async fn servers_are_used_in_order_until_one_has_the_chain() {
 }
 
 #[tokio::test]
-async fn requests_are_retried_after_the_requested_pause_up_to_the_configured_number() {
+async fn retries_honour_retry_after_and_configured_limit() {
     let (_, _, whole) = parts("genoa");
     let later = |seconds: &'static str| Reply::Said(429, seconds, "slow down");
     let busy = || {
@@ -206,7 +206,7 @@ async fn requests_are_retried_after_the_requested_pause_up_to_the_configured_num
 }
 
 #[tokio::test]
-async fn chains_that_do_not_verify_the_report_are_neither_returned_nor_cached() {
+async fn invalid_chains_are_neither_returned_nor_cached() {
     let (chip, authorities, _) = parts("vlek");
     let server = thim(&chip, &authorities);
     let certificates = asking(Online::Thim(server.url.clone()));
@@ -231,7 +231,7 @@ fn filled(directory: &Path) {
 }
 
 #[tokio::test]
-async fn a_directory_is_enough() {
+async fn chain_is_read_from_directory_without_servers() {
     let directory = tempfile::tempdir().unwrap();
     let certificates = Certificates::new(Some(directory.path().to_path_buf()), Vec::new(), LIMIT).unwrap();
     let error = certificates.chain_of(&report("genoa"), None).await.unwrap_err();
@@ -258,7 +258,7 @@ async fn a_directory_is_enough() {
 }
 
 #[tokio::test]
-async fn a_directory_comes_before_the_network_and_may_be_wrong() {
+async fn directory_is_tried_first_and_invalid_entries_are_refetched() {
     let directory = tempfile::tempdir().unwrap();
     filled(directory.path());
     let server = amd();
@@ -286,7 +286,7 @@ async fn a_directory_comes_before_the_network_and_may_be_wrong() {
 }
 
 #[tokio::test]
-async fn a_found_chain_is_kept_for_the_next_process() {
+async fn fetched_chain_is_saved_for_next_process() {
     let directory = tempfile::tempdir().unwrap();
     let place = directory.path().join("new");
     let server = amd();
@@ -317,7 +317,7 @@ async fn a_found_chain_is_kept_for_the_next_process() {
 
 /// After a firmware update, the host's CA certificates are still correct but its chip certificate is outdated.
 #[tokio::test]
-async fn ca_certificates_of_a_processor_family_are_fetched_once() {
+async fn known_ca_certificates_are_not_fetched_again() {
     let (_, authorities, whole) = parts("genoa");
     let (other, _, _) = parts("milan-v2");
     let outdated = other.to_pem() + &authorities;
@@ -358,7 +358,7 @@ async fn reports_without_chip_id_cause_no_request() {
 }
 
 #[tokio::test]
-async fn amd_may_be_slow_large_or_wrong() {
+async fn slow_oversized_and_invalid_amd_responses_are_errors() {
     for (reply, expected) in [
         (Reply::Status(429), "too many requests"),
         (Reply::Endless, "is larger than"),

@@ -72,7 +72,7 @@ async fn ask(agent: KataAgent) -> Box<dyn ParsedEvidence> {
 }
 
 #[tokio::test]
-async fn a_tdx_guest_sends_the_collateral_of_its_processor() {
+async fn tdx_evidence_includes_cpu_collateral() {
     let machine = TdxMachine::new(NOW).unwrap();
     accept(machine.root());
     let evidence = machine.evidence(&report_data_of(b"key", Some(&NONCE))).unwrap();
@@ -89,7 +89,7 @@ async fn a_tdx_guest_sends_the_collateral_of_its_processor() {
 }
 
 #[tokio::test]
-async fn an_enclave_of_nitro_sends_its_document() {
+async fn nitro_enclave_returns_attestation_document() {
     let machine = NitroMachine::new(NOW).unwrap();
     accept(machine.root());
     let evidence = machine.evidence(&report_data_of(b"key", Some(&NONCE))).unwrap();
@@ -99,7 +99,7 @@ async fn an_enclave_of_nitro_sends_its_document() {
 }
 
 #[tokio::test]
-async fn an_unknown_processor_is_an_error_of_the_service() {
+async fn unknown_cpu_is_reported_as_service_error() {
     let machine = TdxMachine::new(NOW).unwrap();
     let evidence = machine.evidence(&[0; 64]).unwrap();
     let service = Server::start(|_| Reply::Status(404));

@@ -62,7 +62,7 @@ async fn ask(answer: &Value) -> (Result<Document, EvidenceError>, Server) {
 }
 
 #[tokio::test]
-async fn the_signed_report_is_rebuilt() {
+async fn signed_report_is_rebuilt_from_json_fields() {
     for (name, kinds) in [("genoa", ["VCEK", "ASK", "ARK"]), ("vlek", ["VLEK", "ASK", "ARK"])] {
         let (document, server) = ask(&answer(name, kinds)).await;
         let Document::Caci(evidence) = document.unwrap() else {
@@ -84,7 +84,7 @@ async fn the_signed_report_is_rebuilt() {
 }
 
 #[tokio::test]
-async fn certificates_may_be_missing() {
+async fn evidence_without_certificates_is_accepted() {
     let mut without = answer("genoa", ["VCEK", "ASK", "ARK"]);
     without["cert_chain"] = Value::Null;
     let (document, _server) = ask(&without).await;
@@ -109,7 +109,7 @@ async fn malformed_responses_are_reported() {
 }
 
 #[tokio::test]
-async fn a_guest_without_the_feature_is_explained_with_the_remedy() {
+async fn disabled_evidence_api_error_includes_fix() {
     let disabled = Server::start(|_| Reply::Said(404, "x-a: b", "Attestation Feature Not Enabled"));
     let error = KataAgent::at(&disabled.url)
         .unwrap()
@@ -130,7 +130,7 @@ async fn a_guest_without_the_feature_is_explained_with_the_remedy() {
 /// The responses match `api-server-rest/src/aa.rs` and `attestation-agent/attester/src` in older versions of
 /// guest-components.
 #[tokio::test]
-async fn a_guest_that_takes_only_text_is_explained_with_the_remedy() {
+async fn text_only_guest_error_includes_fix() {
     for (status, said) in [
         (405, ""),
         (500, "SNP Attester: Report data must be no more than 64 bytes"),

@@ -48,7 +48,7 @@ fn launcher(socket: &std::path::Path, make: impl FnOnce(&str, Value) -> String +
 }
 
 #[tokio::test]
-async fn the_launcher_of_confidential_space_binds_key_and_nonce() {
+async fn confidential_space_token_binds_key_and_nonce() {
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("teeserver.sock");
     let signer = TokenIssuer::new().unwrap();
@@ -87,7 +87,7 @@ impl Quotes for Simulated {
 }
 
 #[tokio::test]
-async fn intel_trust_authority_appraises_a_quote_over_its_nonce_and_the_key() {
+async fn trust_authority_quote_binds_its_nonce_and_key() {
     let signer = TokenIssuer::new().unwrap();
     let keys = signer.keys().to_string().into_bytes();
     let portal = Server::start(move |_| Reply::Ok(keys.clone()));
@@ -133,7 +133,7 @@ async fn intel_trust_authority_appraises_a_quote_over_its_nonce_and_the_key() {
 }
 
 #[tokio::test]
-async fn gpus_come_with_the_reference_values_of_their_versions() {
+async fn gpu_evidence_includes_matching_reference_values() {
     let gpu = Gpu::new(NOW).unwrap();
     let machine = TdxMachine::new(NOW).unwrap();
     for root in [gpu.root(), machine.root()] {

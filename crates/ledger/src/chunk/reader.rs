@@ -269,7 +269,7 @@ mod tests {
     const LEDGER: [&str; 3] = ["ledger_1-9.committed", "ledger_10-14.committed", "ledger_15"];
 
     #[test]
-    fn copies_and_leftovers_are_no_part_of_a_ledger() {
+    fn copies_and_leftovers_are_strays() {
         for stray in [
             "lost+found",
             ".DS_Store",
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn renamed_parts_of_the_ledger_are_not_ignored() {
+    fn renamed_ledger_files_are_not_strays() {
         for (missing, renamed) in [
             (0, "ledger_1-9.commited"),
             (1, "ledger_10-14.committed.bak"),

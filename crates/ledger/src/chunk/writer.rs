@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_written_chunk_reads_back() {
+    fn written_chunk_round_trips() {
         let disk = SimDisk::new();
         let name = write(&disk).unwrap();
         assert_eq!(name.to_string(), "ledger_5-7.committed");
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn an_open_chunk_is_truncated_and_resumed() {
+    fn open_chunk_is_truncated_and_resumed() {
         let disk = SimDisk::new();
         let mut writer = ChunkWriter::create(&disk, root(), 5).unwrap();
         writer.append(&ENTRIES.concat()).unwrap();
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_chunk_is_never_complete() {
+    fn empty_chunk_cannot_be_completed() {
         let disk = SimDisk::new();
         assert!(ChunkWriter::create(&disk, root(), 1).unwrap().complete(&disk).is_err());
         assert!(ChunkWriter::create(&disk, root(), 1).is_err(), "it exists");
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_committed_chunk_is_complete_after_any_crash() {
+    fn committed_chunk_is_complete_after_any_crash() {
         for seed in 0..400 {
             assert!(survives(seed, None), "seed {seed}");
         }

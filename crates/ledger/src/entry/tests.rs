@@ -29,7 +29,7 @@ fn headers_round_trip() {
 }
 
 #[test]
-fn a_view_needs_31_bits() {
+fn view_must_fit_in_31_bits() {
     assert!(iv(TxId::new(MAX_VIEW, 1)).is_ok());
     assert!(iv(TxId::new(MAX_VIEW + 1, 1)).is_err());
     assert_eq!(hex::encode(iv(TxId::new(2, 17)).unwrap()), "110000000000000002000000");
@@ -145,7 +145,7 @@ fn maps_and_keys_must_ascend() {
 }
 
 #[test]
-fn another_secret_or_a_changed_entry_does_not_open() {
+fn wrong_secret_or_modified_entry_fails_to_decrypt() {
     let mut writes = WriteSet::default();
     writes.put("private", "key", "value");
     let claims_digest = [0; 32];

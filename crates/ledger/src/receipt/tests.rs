@@ -2,7 +2,7 @@ use super::*;
 
 /// Uses a receipt recorded from a CCF node (transaction 2.28).
 #[test]
-fn leaf_and_path_of_a_recorded_receipt() {
+fn recorded_ccf_receipt_has_expected_leaf_and_root() {
     let receipt: Receipt = serde_json::from_str(
         r#"{"cert":"","leaf_components":{
             "claims_digest":"2cf24dba5fb0a30e26e83b2ac5b9e29e1b161e5c1fa7425e73043362938b9824",
@@ -28,7 +28,7 @@ fn leaf_and_path_of_a_recorded_receipt() {
 }
 
 #[test]
-fn evidence_names_the_transaction() {
+fn commit_evidence_parses_to_transaction_id() {
     assert_eq!(evidence_tx_id("ce:2.28:00").unwrap(), TxId::new(2, 28));
     for bad in ["", "ce:2.28", "2.28:00", "ce:x:00", "ce:0.1:00"] {
         assert!(evidence_tx_id(bad).is_err(), "{bad}");

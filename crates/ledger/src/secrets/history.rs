@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn opening_recovery_and_rekey() {
+    fn chain_decrypts_across_opening_recovery_and_rekey() {
         let opening = HistoricalSecret {
             next_version: Some(1),
             previous_ledger_secret: None,

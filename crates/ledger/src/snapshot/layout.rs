@@ -338,7 +338,7 @@ mod tests {
     use crate::snapshot::SnapshotName;
 
     #[test]
-    fn threaded_digest_equals_the_direct_one() {
+    fn background_digest_matches_direct_digest() {
         for len in [0, 1, PIECE - 1, PIECE, PIECE + 1, 9 * PIECE + 7] {
             let bytes: Vec<u8> = (0..len).map(|at| (at % 251) as u8).collect();
             for step in [999, 3 * PIECE] {
@@ -351,7 +351,7 @@ mod tests {
 
     /// A panic must not produce a default digest: 32 zero bytes is the claims digest of most transactions.
     #[test]
-    fn a_panicked_thread_yields_an_error() {
+    fn hashing_thread_panic_returns_error() {
         let (pieces, _incoming) = sync_channel(1);
         let digest = std::thread::spawn(|| panic!("as the test wants it"));
         let hashing = Hashing {
@@ -420,13 +420,13 @@ mod tests {
     }
 
     #[test]
-    fn serialised_maps_read_back() {
+    fn serialised_maps_round_trip() {
         assert_eq!(read(&lay(&state())).unwrap(), state());
     }
 
     proptest! {
         #[test]
-        fn the_encoding_is_unique(changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4)) {
+        fn encoding_is_canonical(changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4)) {
             let mut bytes = lay(&state());
             for (at, byte) in changes {
                 let at = at.index(bytes.len());

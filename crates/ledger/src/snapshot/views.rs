@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn with_and_without_views_that_have_no_transactions() {
+    fn empty_views_do_not_affect_history() {
         let short = views(&["2.1", "5.29"], "5.61").unwrap();
         assert_eq!(
             short,

@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_invalid_signature_in_ledger_order_is_returned() {
+    fn first_invalid_signature_in_ledger_order_is_reported() {
         for checks in [Checks::new, Checks::beside_other_work] {
             assert_eq!(run(checks(), 0, &[]), Ok(()));
             assert_eq!(run(checks(), 3, &[2, 3]), Err(2));
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_known_fault_ends_the_verification_early() {
+    fn known_failure_is_reported_early_and_once() {
         let mut checks = Checks::new();
         assert!(checks.so_far().is_ok());
         let key = SigningKey::generate(Curve::P256).unwrap();

@@ -65,7 +65,7 @@ fn samples_verify_at_each_signature() {
 /// The complete sample whose first part is in `tests/data`.
 #[test]
 #[ignore = "needs ../shared/testdata/ccf-ledgers/eol_service"]
-fn a_service_from_release_1_that_was_recovered_four_times() {
+fn ccf_1_ledger_with_four_recoveries_verifies() {
     let sample = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../../../shared/testdata/ccf-ledgers")
         .join(EOL);
@@ -112,7 +112,7 @@ fn verifies(ledger: &Ccf, links: u64) -> Report {
 }
 
 #[test]
-fn a_ledger_goes_through_all_releases_and_curves() {
+fn ledger_verifies_across_all_ccf_versions_and_curves() {
     for curves in [
         [Curve::P384, Curve::P256],
         [Curve::P256, Curve::P521],
@@ -152,7 +152,7 @@ fn a_ledger_goes_through_all_releases_and_curves() {
 }
 
 #[test]
-fn only_the_service_signs() {
+fn ledger_signed_only_by_service_verifies() {
     let mut ledger = Ccf::create(Release::Seven, Curve::P384);
     ledger.open();
     (0..20).for_each(|round| ledger.write("private", &round.to_string()));
@@ -179,7 +179,7 @@ fn only_the_service_signs() {
 
 /// Also covers recovery under a CCF version without ML-DSA support, which drops the service's ML-DSA key.
 #[test]
-fn ml_dsa_signatures_verify_beside_the_others() {
+fn ml_dsa_signatures_verify_across_recoveries() {
     let mut ledger = Ccf::create(Release::Eight, Curve::P384);
     ledger.open();
     for release in [Release::Eight, Release::Seven, Release::Eight, Release::Eight] {
@@ -193,7 +193,7 @@ fn ml_dsa_signatures_verify_beside_the_others() {
 }
 
 #[test]
-fn receipts_signed_with_an_ml_dsa_key_verify() {
+fn ml_dsa_receipts_verify() {
     let ledger = Ccf::create(Release::Eight, Curve::P384);
     let entries: Vec<_> = ledger.entries.iter().map(|bytes| decode(bytes).unwrap()).collect();
     let first = &entries[0];
@@ -226,7 +226,7 @@ fn receipts_signed_with_an_ml_dsa_key_verify() {
 }
 
 #[test]
-fn wrong_or_missing_ml_dsa_signatures_are_found() {
+fn wrong_or_missing_ml_dsa_signatures_are_rejected() {
     let why = |ledger: &Ccf| {
         let mut validator = Validator::new(Options::default());
         let added = ledger
@@ -285,7 +285,7 @@ fn wrong_or_missing_ml_dsa_signatures_are_found() {
 
 /// A recovery can be abandoned before the service opens, and an open service can be reopened.
 #[test]
-fn identities_of_services_that_were_never_opened_or_opened_twice() {
+fn identity_chain_allows_unopened_and_reopened_services() {
     for forgets in [false, true] {
         let mut ledger = Ccf::create(Release::Six, Curve::P384);
         ledger.open();
@@ -316,7 +316,7 @@ fn directory(files: &[(&str, &[u8])]) -> tempfile::TempDir {
 
 /// A node that joined from a snapshot has a ledger that starts after that snapshot.
 #[test]
-fn a_ledger_can_begin_after_a_snapshot() {
+fn ledger_can_start_after_snapshot() {
     let files = Copy::of(EXPIRED).files;
     let later = directory(&[("ledger_62", &files["ledger_62"])]);
     let snapshots: PathBuf = service(EXPIRED).join("snapshots");
@@ -365,7 +365,7 @@ fn a_ledger_can_begin_after_a_snapshot() {
 /// CCF adds the end seqno to a chunk's name only when the chunk is committed, so a node that stops early can leave
 /// several chunks with no end seqno.
 #[test]
-fn chunks_that_are_not_committed_yet_follow_each_other() {
+fn consecutive_uncommitted_chunks_verify() {
     let mut copy = Copy::of(EXPIRED);
     for (committed, start) in [
         ("ledger_47-48.committed", "ledger_47"),

@@ -15,7 +15,7 @@ fn chunks(name: &str) -> Vec<ChunkName> {
 }
 
 #[test]
-fn chunk_by_chunk_verifies_the_same_as_the_whole_directory() {
+fn incremental_verification_matches_directory_verification() {
     for name in [EXPIRED, FLIPFLOP, EOL] {
         let mut continuation = Continuation::new();
         for chunk in chunks(name) {
@@ -34,7 +34,7 @@ fn chunk_by_chunk_verifies_the_same_as_the_whole_directory() {
 }
 
 #[test]
-fn a_chunk_that_does_not_continue_the_others_changes_nothing() {
+fn rejected_chunk_leaves_continuation_unchanged() {
     let names = chunks(FLIPFLOP);
     let other = chunks(EXPIRED);
     let mut continuation = Continuation::new();
@@ -67,7 +67,7 @@ fn a_chunk_that_does_not_continue_the_others_changes_nothing() {
 }
 
 #[test]
-fn verification_continues_after_a_verified_snapshot() {
+fn verification_continues_after_verified_snapshot() {
     let directory = service(EXPIRED).join("snapshots");
     let name = *files::snapshots(&directory).unwrap().last().unwrap();
     let snapshot = files::read_snapshot(&directory, name).unwrap();

@@ -116,7 +116,7 @@ fn uncovered(entry: &Entry<'_>, with_secrets: bool) -> BTreeSet<usize> {
 }
 
 #[test]
-fn every_byte_of_ccfs_ledgers() {
+fn modified_bytes_are_detected_in_ccf_ledgers() {
     for name in [EXPIRED, FLIPFLOP] {
         let bytes = entries(name);
         let entries = decoded(&bytes);
@@ -135,7 +135,7 @@ fn every_byte_of_ccfs_ledgers() {
 
 /// The ledger secrets of this fixture are not available, so it is verified without them.
 #[test]
-fn every_byte_of_a_ledger_from_release_1() {
+fn modified_bytes_are_detected_in_ccf_1_ledger() {
     let bytes = entries(EOL);
     let unfound = flip_all(EOL, &bytes, None, stride(997));
     let allowed = uncovered(&decode(bytes.last().unwrap()).unwrap(), false);
@@ -143,7 +143,7 @@ fn every_byte_of_a_ledger_from_release_1() {
 }
 
 #[test]
-fn every_byte_of_each_release() {
+fn modified_bytes_are_detected_in_each_ccf_format() {
     for release in [Release::One, Release::Two, Release::Three, Release::Six, Release::Seven] {
         let mut ledger = Ccf::create(release, Curve::P384);
         ledger.open();
@@ -166,7 +166,7 @@ fn every_byte_of_each_release() {
 }
 
 #[test]
-fn every_byte_of_our_own() {
+fn modified_bytes_are_detected_in_cgs_ledger() {
     let directory = tempfile::tempdir().unwrap();
     let service = crate::own::build(directory.path());
     for (secrets, step) in [(None, stride(293)), (Some(&service.secrets), stride(499))] {
@@ -232,7 +232,7 @@ fn last_entry(file: &str, bytes: &[u8]) -> usize {
 }
 
 #[test]
-fn every_byte_around_the_transactions() {
+fn modified_chunk_structure_is_detected() {
     flip_structure(&Copy::of(EXPIRED), stride(127));
     flip_structure(&Copy::of(FLIPFLOP), stride(89));
     flip_structure(&Copy::of(EOL), stride(613));
@@ -270,7 +270,7 @@ fn truncate(original: &Copy, step: usize) {
 }
 
 #[test]
-fn files_cut_off_anywhere() {
+fn truncated_files_are_detected() {
     truncate(&Copy::of(EXPIRED), stride(3001));
     truncate(&Copy::of(FLIPFLOP), stride(4001));
     truncate(&Copy::of(EOL), stride(40009));
@@ -280,7 +280,7 @@ fn files_cut_off_anywhere() {
 }
 
 #[test]
-fn files_that_appear_twice_or_under_another_name() {
+fn duplicated_or_renamed_files_are_rejected() {
     let original = Copy::of(EXPIRED);
     for file in original.files.keys() {
         let name: ChunkName = file.parse().unwrap();
@@ -332,7 +332,7 @@ fn with_snapshot(ledger: &Path, snapshot: &[u8], name: &str) -> Result<Voucher, 
 }
 
 #[test]
-fn a_ccf_snapshot_verifies_with_and_without_later_transactions() {
+fn ccf_snapshot_verifies_with_and_without_later_transactions() {
     let bytes = std::fs::read(service(EXPIRED).join("snapshots").join(SNAPSHOT)).unwrap();
     assert_eq!(with_snapshot(&ledger(EXPIRED), &bytes, SNAPSHOT), Ok(Voucher::Ledger));
     let shorter = tempfile::tempdir().unwrap();
@@ -372,7 +372,7 @@ fn a_ccf_snapshot_verifies_with_and_without_later_transactions() {
 }
 
 #[test]
-fn every_byte_of_a_snapshot() {
+fn modified_snapshot_bytes_are_detected() {
     let bytes = std::fs::read(service(EXPIRED).join("snapshots").join(SNAPSHOT)).unwrap();
     let name = SNAPSHOT.parse().unwrap();
     let receipt = bytes.iter().position(|byte| *byte == b'{').unwrap();
@@ -412,7 +412,7 @@ fn every_byte_of_a_snapshot() {
 
 /// An unfinished recovery leaves its chunks with a `.recovery` suffix.
 #[test]
-fn chunks_of_a_recovery() {
+fn recovery_chunks_are_read_only_when_selected() {
     let mut copy = Copy::of(EXPIRED);
     for (from, to) in [
         ("ledger_29-46.committed", "ledger_29-46.committed.recovery"),

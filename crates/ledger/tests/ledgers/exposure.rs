@@ -5,7 +5,7 @@ use ledger::{chunk::Selection, entry::FLAG_CHUNK_AFTER, exposure::private_keys, 
 use crate::own::{Service, build, write, write_chunks};
 
 #[test]
-fn private_keys_are_found_in_every_chunk_and_in_public_tables_only() {
+fn private_key_scan_covers_all_chunks_but_only_public_tables() {
     let directory = tempfile::tempdir().unwrap();
     build(directory.path());
     assert_eq!(private_keys(directory.path(), Selection::default()).unwrap(), []);

@@ -153,7 +153,7 @@ fn judge(service: &Service) -> Result<Report, String> {
 }
 
 #[test]
-fn a_recovered_service_endorses_the_one_before() {
+fn recovered_service_endorses_previous_identity() {
     let report = recovered(&|_| {}, &|_| {}).unwrap();
     assert_eq!((report.endorsements, report.signatures), (2, 5));
     let keys: Vec<_> = report
@@ -165,7 +165,7 @@ fn a_recovered_service_endorses_the_one_before() {
 }
 
 #[test]
-fn a_link_that_does_not_continue_the_chain_is_refused() {
+fn endorsement_that_breaks_chain_is_rejected() {
     let fails = |expected: &str, change: &dyn Fn(&mut Claims), edit: &dyn Fn(&mut Value)| {
         let error = recovered(change, edit).unwrap_err();
         assert!(error.contains(expected), "expected {expected}, got {error}");

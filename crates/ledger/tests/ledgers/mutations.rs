@@ -118,7 +118,7 @@ fn every_modified_byte_is_located() {
 
 /// Covers the whole last entry, and the last chunk's header and position table.
 #[test]
-fn every_bit_at_the_end() {
+fn bit_flips_at_end_of_ledger_are_detected() {
     for (name, file) in [(EXPIRED, OPEN), (FLIPFLOP, "ledger_15-46.committed")] {
         let copy = Copy::of(name);
         let before: usize = copy
@@ -141,7 +141,7 @@ fn every_bit_at_the_end() {
 }
 
 #[test]
-fn a_shorter_ledger_verifies_as_far_as_it_goes() {
+fn ledger_prefix_verifies_up_to_its_end() {
     let mut copy = Copy::of(EXPIRED);
     copy.files.remove(OPEN);
     let report = copy.verify(Options::default()).unwrap();
@@ -165,7 +165,7 @@ fn a_shorter_ledger_verifies_as_far_as_it_goes() {
 }
 
 #[test]
-fn an_incomplete_tail_is_accepted_only_on_request() {
+fn incomplete_tail_is_accepted_only_when_allowed() {
     let mut copy = Copy::of(EXPIRED);
     let bytes = copy.files.get_mut(OPEN).unwrap();
     bytes.truncate(bytes.len() - 100);
@@ -192,7 +192,7 @@ fn an_incomplete_tail_is_accepted_only_on_request() {
 }
 
 #[test]
-fn a_ledger_without_a_transaction_is_refused() {
+fn ledger_without_transactions_is_rejected() {
     let options = Options {
         incomplete_tail: true,
         ..Options::default()
@@ -208,7 +208,7 @@ fn a_ledger_without_a_transaction_is_refused() {
 }
 
 #[test]
-fn transactions_left_out_added_or_moved() {
+fn removed_added_or_reordered_transactions_are_rejected() {
     let name = "ledger_15-46.committed";
     let original = Copy::of(FLIPFLOP);
     let entries: Vec<Vec<u8>> = positioned(&original, name)
@@ -242,7 +242,7 @@ fn transactions_left_out_added_or_moved() {
 }
 
 #[test]
-fn files_missing_or_misnamed() {
+fn missing_or_misnamed_files_are_rejected() {
     let fails = |change: &dyn Fn(&mut Copy), expected: &str| {
         let mut copy = Copy::of(EXPIRED);
         change(&mut copy);
@@ -276,7 +276,7 @@ fn files_missing_or_misnamed() {
 
 proptest! {
     #[test]
-    fn a_mutated_entry_never_panics(
+    fn mutated_entry_never_panics(
         pick in any::<usize>(),
         flips in prop::collection::vec((any::<usize>(), any::<u8>()), 1..4),
         cut in any::<usize>(),

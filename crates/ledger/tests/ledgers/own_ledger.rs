@@ -22,7 +22,7 @@ use ledger::{
 use crate::own::{Service, VALIDITY, build, single, write};
 
 #[test]
-fn what_is_written_verifies() {
+fn written_ledger_verifies() {
     let directory = tempfile::tempdir().unwrap();
     let service = build(directory.path());
     let options = Options {
@@ -42,7 +42,7 @@ fn what_is_written_verifies() {
 }
 
 #[test]
-fn a_verification_passes_all_transactions_on() {
+fn verify_and_read_yields_every_transaction() {
     let directory = tempfile::tempdir().unwrap();
     let service = build(directory.path());
     let mut leaves = Vec::new();
@@ -98,7 +98,7 @@ fn receipts_with_parts_of_another_transaction_are_rejected() {
 
 /// An entry must match the receipt in every input of the Merkle leaf, not just in its write set digest.
 #[test]
-fn an_entry_with_other_claims_or_evidence_is_refused() {
+fn entry_with_wrong_claims_or_evidence_is_rejected() {
     let service = build(tempfile::tempdir().unwrap().path());
     let entry = decode(&service.entries[9]).unwrap();
     let evidence = |tx_id| service.secrets.for_seqno(10).unwrap().commit_evidence(tx_id);
@@ -125,7 +125,7 @@ fn an_entry_with_other_claims_or_evidence_is_refused() {
 /// Attachments do not affect a COSE receipt's proof, and a new attachment replaces an existing attachment with the same
 /// name.
 #[test]
-fn a_cose_receipt_carries_attachments() {
+fn cose_receipt_carries_attachments() {
     let service = build(tempfile::tempdir().unwrap().path());
     let seqno = 10;
     let entries = service
@@ -164,7 +164,7 @@ fn a_cose_receipt_carries_attachments() {
 
 /// Uses a receipt signed under a previous service identity, which the current identity has endorsed.
 #[test]
-fn endorsements_lead_to_the_current_service() {
+fn receipt_verifies_through_endorsements_to_current_service() {
     let service = Service::new();
     let signature =
         NodeSignature::sign(TxId::new(2, 2), &service.tree.root(), &service.node, &service.node_pem).unwrap();
@@ -202,7 +202,7 @@ fn fails(expected: &str, act: &dyn Fn(&mut Service)) {
 }
 
 #[test]
-fn only_endorsed_and_trusted_nodes_sign() {
+fn only_endorsed_and_trusted_nodes_can_sign() {
     fails("signing node", &|s| {
         s.node = SigningKey::generate(Curve::P384).unwrap();
         s.sign(0);
@@ -267,7 +267,7 @@ fn invalid_service_status_changes_are_rejected() {
 }
 
 #[test]
-fn a_signature_has_its_three_tables_and_nothing_else() {
+fn signature_transaction_must_write_only_its_three_tables() {
     for map in ["public:app", "private"] {
         fails("tables in a signature transaction", &|s| {
             let mut writes = s.signature();
@@ -310,7 +310,7 @@ fn a_signature_has_its_three_tables_and_nothing_else() {
 
 /// If a replaced transaction is revealed only by the signed root, the error must still identify that transaction.
 #[test]
-fn a_replaced_transaction_is_named() {
+fn error_identifies_replaced_transaction() {
     let mut service = Service::new();
     let genesis = service.genesis();
     service.commit(&genesis, 0);

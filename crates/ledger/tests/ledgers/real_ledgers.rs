@@ -16,7 +16,7 @@ use ledger::{
 use crate::common::{EXPIRED, FLIPFLOP, certificate, decoded, entries, ledger, secrets};
 
 #[test]
-fn both_verify_to_the_end() {
+fn ccf_sample_ledgers_verify_completely() {
     for (name, last, signatures, cose, private) in [
         (EXPIRED, TxId::new(4, 74), 26, 18, 3),
         (FLIPFLOP, TxId::new(2, 46), 23, 5, 13),
@@ -50,7 +50,7 @@ fn both_verify_to_the_end() {
 }
 
 #[test]
-fn the_service_must_be_the_expected_one() {
+fn wrong_service_certificate_is_rejected() {
     let other = certificate(FLIPFLOP);
     let options = Options {
         service: Some(&other),
@@ -61,7 +61,7 @@ fn the_service_must_be_the_expected_one() {
 }
 
 #[test]
-fn the_states_of_a_recovered_service() {
+fn report_lists_statuses_of_recovered_service() {
     let report = verify_directory(&ledger(EXPIRED), Options::default()).unwrap();
     let seen: Vec<_> = report
         .services
@@ -83,7 +83,7 @@ fn the_states_of_a_recovered_service() {
 
 /// Recovers the ledger secrets from the shares, decrypts the private domains and re-encodes every entry.
 #[test]
-fn every_entry_opens_and_is_written_again_byte_for_byte() {
+fn entries_decrypt_and_reencode_byte_for_byte() {
     for name in [EXPIRED, FLIPFLOP] {
         let bytes = entries(name);
         let entries = decoded(&bytes);
@@ -110,7 +110,7 @@ fn every_entry_opens_and_is_written_again_byte_for_byte() {
 }
 
 #[test]
-fn secrets_by_version() {
+fn recovered_secrets_have_expected_versions() {
     let versions = |secrets: &LedgerSecrets| secrets.iter().map(|secret| secret.version()).collect::<Vec<_>>();
     let bytes = entries(EXPIRED);
     assert_eq!(versions(&secrets(EXPIRED, &decoded(&bytes))), [1, 29]);
@@ -122,7 +122,7 @@ fn secrets_by_version() {
 }
 
 #[test]
-fn transaction_2_17_in_every_detail() {
+fn transaction_2_17_decodes_to_known_values() {
     let bytes = entries(FLIPFLOP);
     let entries = decoded(&bytes);
     let entry = &entries[16];
@@ -139,7 +139,7 @@ fn transaction_2_17_in_every_detail() {
 }
 
 #[test]
-fn signatures_are_written_as_ccf_writes_them() {
+fn signatures_serialise_identically_to_ccf() {
     for name in [EXPIRED, FLIPFLOP] {
         let bytes = entries(name);
         let mut found = 0;
@@ -158,7 +158,7 @@ fn signatures_are_written_as_ccf_writes_them() {
 
 /// Builds each transaction's receipt as the node that wrote the next signature would return it.
 #[test]
-fn receipts_of_every_transaction() {
+fn receipt_of_every_transaction_verifies() {
     for (name, expected_cose) in [(EXPIRED, 45), (FLIPFLOP, 10)] {
         let bytes = entries(name);
         let entries = decoded(&bytes);
@@ -212,7 +212,7 @@ fn receipts_of_every_transaction() {
 }
 
 #[test]
-fn a_changed_receipt_names_the_step_that_fails() {
+fn modified_receipt_error_identifies_failed_step() {
     let bytes = entries(FLIPFLOP);
     let entries = decoded(&bytes);
     let secrets = secrets(FLIPFLOP, &entries);
@@ -291,7 +291,7 @@ fn a_changed_receipt_names_the_step_that_fails() {
 }
 
 #[test]
-fn contents_are_shown() {
+fn show_directory_lists_transaction_contents() {
     let mut records = Vec::new();
     show_directory(&ledger(FLIPFLOP), &Filter::default(), |record| records.push(record)).unwrap();
     assert_eq!(

@@ -222,7 +222,7 @@ proptest! {
 }
 
 #[test]
-fn values_larger_than_a_piece() {
+fn values_larger_than_one_block_round_trip() {
     let mut world = World::new();
     for (map, len) in [
         ("public:a", 65_536),
@@ -300,7 +300,7 @@ fn every_modified_byte_is_detected() {
 /// Checks the snapshot against three ledgers: one that contains the evidence transaction, one that ends before it, and
 /// one from another service.
 #[test]
-fn a_snapshot_with_a_cose_receipt_is_verified_beside_a_ledger() {
+fn cose_snapshot_receipt_is_verified_against_ledger() {
     let mut world = small();
     let before = world.service.entries.len();
     let taken = world.take_with(true);
@@ -319,7 +319,7 @@ fn a_snapshot_with_a_cose_receipt_is_verified_beside_a_ledger() {
 }
 
 #[test]
-fn another_name_secret_or_service() {
+fn restore_rejects_wrong_name_secret_or_service() {
     let mut world = small();
     let taken = world.take();
     let SnapshotName { seqno, evidence, .. } = taken.name;
@@ -372,7 +372,7 @@ fn another_name_secret_or_service() {
 
 /// The caller has the new key but not its version, which only the snapshot records.
 #[test]
-fn a_rekey_is_followed() {
+fn restore_applies_rekey_from_snapshot() {
     let mut world = small();
     let known = world.service.secrets.clone();
     let next = AesKey::from_bytes([8; 32]).unwrap();
@@ -424,7 +424,7 @@ fn a_rekey_is_followed() {
 
 /// A state that does not end with a signature could not be restored, so sealing it must fail.
 #[test]
-fn states_without_a_final_signature_are_not_written() {
+fn seal_rejects_state_without_final_signature() {
     let mut world = small();
     let seal = |world: &World, state: &State, views: &[TxId]| {
         let contents = Contents {
@@ -469,7 +469,7 @@ fn replay(name: &str, upto: u64) -> (State, LedgerSecrets, Tree) {
 /// CCF's snapshot must equal the replayed state of its ledger. A snapshot written by this crate may differ only in the
 /// order of entries.
 #[test]
-fn a_snapshot_of_ccf_is_the_state_of_its_ledger() {
+fn ccf_snapshot_matches_replayed_ledger_state() {
     let name: SnapshotName = "snapshot_61_62.committed".parse().unwrap();
     let bytes = std::fs::read(service(EXPIRED).join("snapshots").join(name.to_string())).unwrap();
     let (state, secrets, tree) = replay(EXPIRED, name.seqno);

@@ -97,7 +97,7 @@ fn verified(service: &Service, expected: Option<&Certificate>) -> Result<Report,
 }
 
 #[test]
-fn a_ledger_that_another_node_continues_is_not_that_of_the_service() {
+fn ledger_extended_by_unendorsed_node_is_rejected() {
     for names in [endorsed, with_own_certificate] {
         let mut service = founded();
         take_over(&mut service, &names);
@@ -120,7 +120,7 @@ fn a_ledger_that_another_node_continues_is_not_that_of_the_service() {
 
 /// A service-issued certificate for a node ID must not carry over to a replacement key under that ID.
 #[test]
-fn a_node_cannot_be_given_another_key() {
+fn replaced_node_key_loses_service_endorsement() {
     let mut service = founded();
     let id = service.node.public().id();
     sign_as_node(&mut service);
@@ -136,7 +136,7 @@ fn a_node_cannot_be_given_another_key() {
 
 /// Old ledgers have no service COSE signatures, and CCF 1 ledgers also have no service-issued node certificates.
 #[test]
-fn an_old_ledger_verifies_with_a_reported_limitation() {
+fn old_ledger_verifies_with_reported_limitation() {
     let mut service = founded();
     service.commit(&write("public:app", "key", "value"), 0);
     sign_as_node(&mut service);
@@ -167,7 +167,7 @@ fn unsigned_service_records_are_not_reported() {
 }
 
 #[test]
-fn without_any_signature_there_is_no_service() {
+fn unsigned_ledger_has_no_service_identity() {
     let mut service = Service::new();
     let genesis = service.genesis();
     service.commit(&genesis, 0);
@@ -180,7 +180,7 @@ fn without_any_signature_there_is_no_service() {
 }
 
 #[test]
-fn the_root_is_that_of_all_up_to_the_last_signature() {
+fn reported_root_ends_at_last_signature() {
     let mut service = founded();
     let root = service.tree.root();
     assert_eq!(report(&service, None).unwrap().root, Some(root));

@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_tunnel_begins_after_the_answer() {
+    async fn tunnel_starts_after_proxy_response() {
         let answer = b"HTTP/1.1 200 Connection established\r\nVia: x\r\n\r\nhello".to_vec();
         let (request, first) = ask(answer, Some("ada:secret")).await;
         assert_eq!(first.unwrap(), "hello");
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn refusals_name_the_proxy_and_no_password() {
+    async fn proxy_errors_identify_proxy_and_omit_password() {
         for (answer, credentials, expected) in [
             (b"HTTP/1.1 403 Forbidden\r\n\r\n".to_vec(), None, "403 Forbidden"),
             (b"HTTP/1.1 407 Who\r\n\r\n".to_vec(), None, "Add them to https_proxy"),

@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_are_read_as_curl_reads_them() {
+    fn proxy_variables_follow_curl_rules() {
         let of = |url, variables: &[(&str, &str)]| chosen(url, variables).unwrap().unwrap_or_default();
         let plain = "http://a.example/";
         let secure = "https://a.example/";
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn exceptions_are_domains_addresses_networks_and_ports() {
+    fn no_proxy_matches_domains_addresses_networks_and_ports() {
         let is_direct = |url: &str, exceptions| {
             chosen(url, &[("https_proxy", "http://p:1"), ("NO_PROXY", exceptions)])
                 .unwrap()
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_of_the_link_and_of_this_machine_are_known() {
+    fn link_local_and_loopback_hosts_are_recognised() {
         let target = |url| Target::parse(url).unwrap();
         assert!(
             target("http://169.254.169.254/metadata").is_link_local() && target("http://[fe80::1]/").is_link_local()

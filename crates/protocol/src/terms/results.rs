@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn d44_somebody_must_be_able_to_look_first() {
+    fn d44_result_terms_need_reviewer_who_can_go_first() {
         let terms = |reviewers: &[&str], needs: u64, recipients: &[&str], first: &[&str]| {
             let recipients: Vec<_> = recipients
                 .iter()
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_with_the_id_of_a_member_is_somebody_else() {
+    fn user_with_member_id_is_distinct_principal() {
         let user = json!({"reviewers": ["ada", "birch"], "needs": 2, "recipients": [{"id": "ada", "idType": "user"}]});
         let terms = ResultTerms::deserialize(user).unwrap();
         assert!(terms.looks_early(&Principal::member("ada")) && terms.is_reviewable());

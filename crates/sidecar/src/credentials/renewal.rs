@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn evidence_is_renewed_without_a_restart() {
+    async fn evidence_is_renewed_without_restart() {
         let machine = Machine::default();
         let evidence = CachedEvidence::new(machine.clone());
         for _ in 0..3 {
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn rejected_evidence_is_renewed_at_a_limited_rate() {
+    async fn rejected_evidence_renewal_is_rate_limited() {
         let machine = Machine::default();
         let evidence = CachedEvidence::new(machine.clone());
         evidence.current("key").await.unwrap();
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn without_evidence_the_source_is_asked_each_time() {
+    async fn source_is_queried_each_time_until_evidence_is_cached() {
         let machine = Machine::default();
         machine.firmware.store(BROKEN, Ordering::Relaxed);
         let evidence = CachedEvidence::new(machine.clone());

@@ -218,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_data_name_without_an_owner_is_rejected_with_the_expected_form() {
+    fn empty_data_name_error_shows_expected_form() {
         let folder = tempfile::tempdir().unwrap();
         fs::write(folder.path().join(".age"), "").unwrap();
         let places = DataPlaces::new(vec![DataPlace::Folder(folder.path().to_owned())]).unwrap();
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_found_by_name_in_their_folder_only() {
+    fn files_are_found_by_name_only_within_data_directory() {
         let folder = tempfile::tempdir().unwrap();
         for name in [
             "a.csv.age",

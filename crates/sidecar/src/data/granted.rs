@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn only_later_versions_of_the_same_data_are_taken() {
+    fn only_same_data_at_granted_version_or_later_is_accepted() {
         for is_asked in [false, true] {
             assert!(takes(
                 is_asked,
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn unbound_grant_rejects_a_file_for_a_specific_contract() {
+    fn unbound_grant_rejects_contract_specific_file() {
         let label = DataLabel {
             contract: Some("other".into()),
             ..DataLabel::new("adults", 99)
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_for_many_files_opens_those_that_the_program_names() {
+    fn unrestricted_key_opens_other_files_requested_by_name() {
         assert!(takes(false, "store/children.age", Some(DataLabel::new("children", 1))));
         assert!(takes(false, "children.age", None), "of an earlier release");
         assert!(
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn the_error_says_what_differs() {
+    fn mismatch_error_shows_found_and_granted_labels() {
         let files = GrantedFiles::Since {
             first: DataLabel::new("adults", 1_766_534_400_000),
             is_asked: true,

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_that_was_not_used_for_longest_makes_place() {
+    fn least_recently_used_file_is_evicted() {
         let files = KeptFiles::default();
         let first = files.place_of("0");
         for number in 1..MAX_FILES {

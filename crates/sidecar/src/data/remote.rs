@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn redirect_does_not_pass_the_storage_token_to_another_server() {
+    async fn redirect_does_not_leak_storage_token() {
         let (mirror_url, mirror) = serve_once("200 OK".into());
         let (store_url, store) = serve_once(format!("302 Found\r\nlocation: {mirror_url}/claims.age"));
         let request = client(false)
@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_has_its_place_in_the_address() {
+    fn file_path_is_inserted_into_data_url() {
         for (url, expected) in [
             ("https://s.example/claims", "https://s.example/claims/a%20b/c.age"),
             ("https://s.example/claims/", "https://s.example/claims/a%20b/c.age"),
@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_that_is_none_is_refused_without_its_token() {
+    fn invalid_data_url_error_omits_token() {
         for url in [
             "s.example/claims",
             "ftp://s.example/?sig=hunter2",

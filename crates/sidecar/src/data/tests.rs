@@ -27,7 +27,7 @@ use tokio::net::TcpListener;
 use super::*;
 
 #[test]
-fn a_key_is_the_file_or_its_base64() {
+fn data_key_parses_from_key_file_or_base64() {
     let key = Identity::generate().unwrap();
     let file = key.to_key_file().unwrap();
     for secret in [
@@ -96,7 +96,7 @@ fn code<T>(outcome: Result<T>) -> &'static str {
 }
 
 #[tokio::test]
-async fn a_granted_version_is_opened_and_no_other_file() {
+async fn only_granted_version_is_opened() {
     let store = Store::new();
     let adults = store.put("adults", 10, b"adults");
     let children = store.put("children", 11, b"children");
@@ -123,7 +123,7 @@ async fn a_granted_version_is_opened_and_no_other_file() {
 }
 
 #[tokio::test]
-async fn a_damaged_file_is_named_as_damaged() {
+async fn damaged_file_is_reported_as_damaged() {
     let store = Store::new();
     let file = store.put("t", 1, &vec![7; 300_000]);
     let secret = store.grant(&GrantedFiles::Any);
@@ -143,7 +143,7 @@ async fn a_damaged_file_is_named_as_damaged() {
 }
 
 #[tokio::test]
-async fn the_key_tells_apart_files_of_two_parties_with_one_name() {
+async fn key_selects_between_same_named_files_of_two_parties() {
     let [ada, birch] = [(); 2].map(|()| Store::new());
     let files = [ada.put("people.a", 1, b"ada"), birch.put("people.b", 1, b"birch")];
     let files = files.each_ref().map(PathBuf::as_path);
@@ -225,7 +225,7 @@ async fn open_shop(folder: &Path) -> (Arc<Shop>, DataPlaces) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn data_from_a_web_address_are_read_in_parts() {
+async fn remote_data_is_read_in_ranges() {
     let store = Store::new();
     let data: Vec<u8> = (0..251).cycle().take(1_000_000).collect();
     store.put("claims.tar", 1, &data);
@@ -268,7 +268,7 @@ async fn data_from_a_web_address_are_read_in_parts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_server_without_parts_gives_the_whole_file() {
+async fn server_without_range_support_serves_whole_file() {
     let store = Store::new();
     store.put("claims", 1, &vec![5; 200_000]);
     let (shop, places) = open_shop(store.folder.path()).await;

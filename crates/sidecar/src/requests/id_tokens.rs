@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_with_another_algorithm_is_rejected() {
+    fn token_with_wrong_algorithm_is_rejected() {
         let token = |header: &str| format!("{}.e30.AA", URL_SAFE_NO_PAD.encode(header));
         let check = |header: &str| check_algorithm(TokenAlgorithm::Rs256, &token(header));
         check(r#"{"alg":"RS256","kid":"k"}"#).unwrap();

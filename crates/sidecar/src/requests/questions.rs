@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_have_one_of_four_lengths() {
+    fn answers_are_padded_to_one_of_four_sizes() {
         // JSON encoding adds two quotation marks to the string's length.
         for (length, size) in [(0, 1024), (1022, 1024), (1023, 4096), (65_534, 65_536)] {
             let answer = Value::from("x".repeat(length));

@@ -326,7 +326,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_range_is_answered_and_others_are_ignored() {
+    fn single_range_is_resolved_and_other_forms_are_ignored() {
         let within = |text: &str| AskedRange::parse(text).map(|range| range.within(100));
         assert_eq!(within("bytes=0-9"), Some(Some((0, 10))));
         assert_eq!(within("bytes=90-"), Some(Some((90, 100))));

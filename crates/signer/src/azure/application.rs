@@ -84,7 +84,7 @@ mod tests {
     use crate::stand_in::Server;
 
     #[test]
-    fn an_application_proves_itself_by_its_secret_or_certificate() {
+    fn application_authenticates_with_secret_or_certificate() {
         let server = Server::start(|_| (200, json!({ "access_token": "abc", "expires_in": 3599 })));
         let form_of = |credential| {
             let registered = FederatedApplication {

@@ -25,7 +25,7 @@ fn audience(source: Source, scope: &'static str) -> String {
 }
 
 #[test]
-fn a_managed_identity_is_used_only_where_the_platform_offers_its_endpoint() {
+fn managed_identity_requires_platform_endpoint() {
     let server = entra::start_app_service("mine.example", "s3cret");
     let url = format!("{}/token", server.url);
     let offered = source(&[
@@ -43,7 +43,7 @@ fn a_managed_identity_is_used_only_where_the_platform_offers_its_endpoint() {
 }
 
 #[test]
-fn other_platforms_than_app_service_leave_the_sign_in_to_the_command_line() {
+fn unsupported_platforms_use_azure_cli() {
     let endpoint = ("IDENTITY_ENDPOINT", "http://127.0.0.1:1/token");
     let arc = [endpoint, ("IMDS_ENDPOINT", "http://127.0.0.1:1")];
     let fabric = [
@@ -78,7 +78,7 @@ fn other_platforms_than_app_service_leave_the_sign_in_to_the_command_line() {
 }
 
 #[test]
-fn the_tenant_of_a_challenge_is_read_and_nothing_else() {
+fn only_tenant_is_parsed_from_challenge() {
     let tenant = "72f988bf-86f1-41af-91ab-2d7cd011db47";
     for challenge in [
         format!(
@@ -100,7 +100,7 @@ fn the_tenant_of_a_challenge_is_read_and_nothing_else() {
 }
 
 #[test]
-fn a_workload_identity_exchanges_the_token_of_its_file() {
+fn workload_identity_exchanges_token_from_file() {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(file.path(), "e30.e30.c2ln\n").unwrap();
     let server = entra::start();
@@ -131,7 +131,7 @@ fn a_workload_identity_exchanges_the_token_of_its_file() {
 }
 
 #[test]
-fn incomplete_or_unsafe_settings_are_named() {
+fn incomplete_or_insecure_settings_are_reported() {
     let file = ("AZURE_FEDERATED_TOKEN_FILE", "/token");
     assert!(source(&[file]).unwrap_err().to_string().contains("AZURE_TENANT_ID"));
     let unsafe_host = [file, ("AZURE_AUTHORITY_HOST", "http://login.example.com")];
@@ -139,7 +139,7 @@ fn incomplete_or_unsafe_settings_are_named() {
 }
 
 #[test]
-fn the_sign_in_of_the_command_line_is_used() {
+fn azure_cli_login_provides_token() {
     let directory = tempfile::tempdir().unwrap();
     let script = |name: &str, text: &str| {
         let file = directory.path().join(name);
@@ -171,7 +171,7 @@ fn the_sign_in_of_the_command_line_is_used() {
 }
 
 #[test]
-fn answers_without_a_usable_token_are_refused() {
+fn responses_without_usable_token_are_rejected() {
     for answer in [
         json!({}),
         json!({ "access_token": "" }),

@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_may_be_copied_from_other_tools() {
+    fn ids_accept_hex_copied_from_other_tools() {
         let ids = |id: &str| TokenReference::parse(&format!("pkcs11:id={id}")).unwrap().ids;
         for typed in ["%ca%6e", "%CAn"] {
             assert_eq!(ids(typed), [[0xca, 0x6e]], "{typed}");
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_references_are_explained_without_their_pin() {
+    fn malformed_reference_errors_omit_pin() {
         for (text, why) in [
             ("pkcs11:", "add object=LABEL or id=%01"),
             ("pkcs11:token=cgs", "add object=LABEL or id=%01"),

@@ -7,7 +7,7 @@ fn parse(text: &str) -> Option<Result<KeyReference>> {
 }
 
 #[test]
-fn paths_are_no_references() {
+fn file_paths_are_not_parsed_as_references() {
     for path in ["ada_privk.pem", "/keys/ada.pem", "./pkcs11", "c:ada.pem", ""] {
         assert!(parse(path).is_none(), "{path}");
     }
@@ -21,7 +21,7 @@ fn paths_are_no_references() {
 }
 
 #[test]
-fn errors_repeat_no_secrets() {
+fn secrets_are_redacted_from_references() {
     for (text, shown) in [
         ("pkcs11:object=ada;pin-value=8642", "pkcs11:object=ada;pin-value=…"),
         ("pkcs11:8642;id=%01?pin-value=8642", "pkcs11:…;id=%01"),
@@ -35,7 +35,7 @@ fn errors_repeat_no_secrets() {
 }
 
 #[test]
-fn references_are_printed_as_they_were_written() {
+fn references_display_as_written() {
     for text in [
         "pkcs11:token=cgs;object=a%20b?module-path=/m.so",
         "https://a.vault.azure.net/certificates/ada/0a1b",

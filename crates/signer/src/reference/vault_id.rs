@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn vaults_of_azure_and_emulators_are_known() {
+    fn azure_vaults_and_emulators_are_recognised() {
         let key = VaultReference::parse("https://Ada-1.vault.azure.net/keys/ada/0a1b").unwrap();
         assert_eq!(
             (key.base.as_str(), key.path().as_str()),
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_are_for_vaults_of_azure_only() {
+    fn non_azure_vault_hosts_are_rejected() {
         for text in [
             "https://example.com/keys/ada",
             "https://vault.azure.net/keys/ada",
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_managed_hsm_has_no_certificates() {
+    fn managed_hsm_certificate_reference_is_rejected() {
         let error = VaultReference::parse("https://ada.managedhsm.azure.net/certificates/ada")
             .unwrap_err()
             .to_string();
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn the_key_of_a_certificate_is_in_the_same_vault() {
+    fn certificate_key_resolves_to_same_vault() {
         let certificate = VaultReference::parse("https://ada.vault.azure.net/certificates/ada").unwrap();
         let key = certificate.key("https://other.vault.azure.net/keys/ada/12").unwrap();
         assert_eq!(key.to_string(), "https://ada.vault.azure.net/keys/ada/12");

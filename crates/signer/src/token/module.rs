@@ -278,14 +278,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_try_of_a_pin_is_left_to_its_owner() {
+    fn final_pin_attempt_is_never_used() {
         assert_eq!(tries(false, false), None);
         assert!(tries(false, true).unwrap().contains("one attempt left"));
         assert!(tries(true, true).unwrap().contains("locked"));
     }
 
     #[test]
-    fn a_library_that_is_no_module_is_named() {
+    fn missing_module_error_includes_path_and_hint() {
         let missing = load(Path::new("/nothing/module.so")).unwrap_err().to_string();
         assert!(
             missing.contains("/nothing/module.so") && missing.contains("module-path"),

@@ -277,7 +277,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn points_are_read_with_and_without_their_wrapping() {
+    fn ec_points_parse_with_and_without_octet_string() {
         for (curve, header) in [
             (Curve::P256, &[4, 65][..]),
             (Curve::P384, &[4, 97]),

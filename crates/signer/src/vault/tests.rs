@@ -70,7 +70,7 @@ fn protected(vault: &Vault, path: &str) -> VaultReference {
 }
 
 #[test]
-fn the_token_is_of_the_tenant_that_the_vault_names() {
+fn access_token_uses_tenant_from_vault_challenge() {
     // The user is signed in to one tenant and also has an account in the vault's tenant.
     let az = r#"case "$*" in
 *"--tenant theirs.example") cat theirs.example ;;
@@ -79,7 +79,7 @@ fn the_token_is_of_the_tenant_that_the_vault_names() {
 esac
 "#;
     let tokens = ["mine.example", "theirs.example"].map(issued_by);
-    if !is_alone("the_token_is_of_the_tenant_that_the_vault_names", az, &tokens) {
+    if !is_alone("access_token_uses_tenant_from_vault_challenge", az, &tokens) {
         // Not a skip: the test has passed in a child process.
         return;
     }
@@ -109,11 +109,11 @@ esac
 }
 
 #[test]
-fn a_token_that_the_vault_takes_as_expired_is_replaced() {
+fn token_rejected_as_expired_is_replaced() {
     let az = "cat expired 2>/dev/null && rm expired || cat mine.example\n";
     let expired = access_token("mine.example", "https://vault.azure.net", -1);
     let tokens = [("expired", expired), issued_by("mine.example")];
-    if !is_alone("a_token_that_the_vault_takes_as_expired_is_replaced", az, &tokens) {
+    if !is_alone("token_rejected_as_expired_is_replaced", az, &tokens) {
         // Not a skip: the test has passed in a child process.
         return;
     }
@@ -125,7 +125,7 @@ fn a_token_that_the_vault_takes_as_expired_is_replaced() {
 }
 
 #[test]
-fn roles_are_those_of_the_operation_and_the_kind_of_vault() {
+fn suggested_role_depends_on_operation_and_vault_kind() {
     let role = |url: &str, operation| VaultRequest::get(&parse(url), operation).role();
     assert_eq!(
         role("https://ada.vault.azure.net/keys/ada", "/sign"),

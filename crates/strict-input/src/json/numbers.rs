@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_is_reported_with_its_path() {
+    fn changed_number_is_reported_with_its_path() {
         for (text, place) in [
             (r#"{"a": 1, "b": 9007199254740993}"#, "b"),
             (
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_is_short_and_names_the_remedy() {
+    fn number_error_is_short_and_suggests_fix() {
         let error = |text: &str| {
             changed_number(text.as_bytes())
                 .map(|found| found.to_string())

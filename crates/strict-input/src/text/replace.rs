@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn links_and_permissions_stay_and_nothing_is_left_behind() {
+    fn replace_preserves_symlinks_and_permissions_and_cleans_up() {
         let folder = tempfile::tempdir().unwrap();
         let [file, link] = ["file", "link"].map(|name| folder.path().join(name));
         replace(&file, b"new", Access::Kept).unwrap();
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn files_of_killed_processes_are_removed() {
+    fn stale_temp_files_are_removed() {
         let folder = tempfile::tempdir().unwrap();
         let [left, written, own] = [".7-0.new", ".8-0.new", ".notes-1.new"].map(|name| folder.path().join(name));
         for file in [&left, &written, &own] {
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_private_file_is_for_its_owner_only() {
+    fn new_private_file_has_owner_only_mode() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("key");
         replace(&file, b"secret", Access::Owner).unwrap();
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn devices_are_written_to_and_missing_folders_are_errors() {
+    fn devices_are_written_directly_and_missing_directory_fails() {
         replace(Path::new("/dev/null"), b"nowhere", Access::Owner).unwrap();
         assert!(!fs::metadata("/dev/null").unwrap().is_file());
         let folder = tempfile::tempdir().unwrap();

@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_clauses_are_found_in_texts_of_any_length() {
+    fn diff_finds_equal_clauses_in_long_documents() {
         let clauses: Vec<String> = (0..100_000).map(|number| format!("clause {number}")).collect();
         let old: Vec<&str> = clauses.iter().map(String::as_str).collect();
         let moved = [&["new"], &old[3..70_000], &["x", "y"], &old[70_001..], &old[..2]].concat();
@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn clauses_with_half_of_their_words_in_common_are_alike() {
+    fn clauses_sharing_half_their_words_are_alike() {
         let are_alike = |one, other| are_alike(&sorted_words(one), &sorted_words(other));
         assert!(are_alike("the data stay here", "here the data go") && are_alike("a b", "b c"));
         assert!(!are_alike("a a b c", "a x y z") && !are_alike("a", "a b c d"));

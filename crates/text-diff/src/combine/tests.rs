@@ -17,7 +17,7 @@ fn text(clauses: &[&str]) -> Value {
 }
 
 #[test]
-fn only_clauses_that_both_have_changed_conflict() {
+fn only_clauses_changed_by_both_sides_conflict() {
     let base = text(&[
         "Purpose.",
         "Data.",
@@ -61,7 +61,7 @@ fn only_clauses_that_both_have_changed_conflict() {
 }
 
 #[test]
-fn new_clauses_at_the_same_place_conflict() {
+fn clauses_inserted_at_same_position_conflict() {
     let (merged, conflicts) = combined(
         &json!("a\n\nb\n"),
         &json!("a\n\nb\n\nmine\n"),
@@ -79,7 +79,7 @@ fn new_clauses_at_the_same_place_conflict() {
 }
 
 #[test]
-fn a_removed_clause_conflicts_with_a_changed_one() {
+fn removed_clause_conflicts_with_edited_clause() {
     let base = text(&["a", "the second clause", "c"]);
     let mine = text(&["a", "c"]);
     let (merged, conflicts) = combined(&base, &mine, &text(&["a", "the second clause is longer", "c"]));
@@ -92,7 +92,7 @@ fn a_removed_clause_conflicts_with_a_changed_one() {
 }
 
 #[test]
-fn a_clause_that_was_rewritten_is_decided_as_a_whole() {
+fn rewritten_clause_is_resolved_as_whole() {
     let base = text(&["Purpose.", "Ada pays ten euros.", "Supervision."]);
     let mine = text(&["Purpose.", "Ada pays twenty euros.", "Supervision."]);
     let theirs = text(&["Purpose.", "Nobody owes money.", "Birch gets coffee.", "Supervision."]);
@@ -111,7 +111,7 @@ fn a_clause_that_was_rewritten_is_decided_as_a_whole() {
 }
 
 #[test]
-fn a_clause_that_was_moved_keeps_the_words_of_the_other_change() {
+fn moved_clause_keeps_edit_from_other_side() {
     let base = text(&["Purpose.", "Ada pays ten euros.", "Data.", "Supervision."]);
     let mine = text(&["Purpose.", "Data.", "Supervision.", "Ada pays ten euros."]);
     let theirs = text(&["Purpose.", "Ada pays twenty euros.", "Data.", "Supervision."]);
@@ -151,7 +151,7 @@ fn at_random(base: &[String], author: &str, random: &mut impl FnMut(usize) -> us
 }
 
 #[test]
-fn no_clause_is_lost_or_doubled() {
+fn merge_never_loses_or_duplicates_clauses() {
     let mut state = 1_u64;
     let mut random = |below: usize| {
         state = state
@@ -185,7 +185,7 @@ fn no_clause_is_lost_or_doubled() {
 }
 
 #[test]
-fn a_number_changes_without_a_conflict() {
+fn renumbering_causes_no_conflict() {
     let base = "1. Purpose\n2. Data stay\n";
     let mine = "1. Purpose\n2. A new clause\n3. Data stay\n";
     let (merged, conflicts) = combined(&base.into(), &mine.into(), &"1. Purpose\n2. Data go\n".into());
@@ -196,7 +196,7 @@ fn a_number_changes_without_a_conflict() {
 }
 
 #[test]
-fn json_is_merged_member_by_member() {
+fn json_is_merged_field_by_field() {
     let of = |days: u32, epsilon: f64| json!({"data": {"days": days, "epsilon": epsilon}, "list": [1, {"a": 1}]});
     let base = of(90, 1.0);
     let mut theirs = of(30, 2.0);
@@ -222,7 +222,7 @@ fn json_is_merged_member_by_member() {
 }
 
 #[test]
-fn a_decision_can_be_another_text() {
+fn conflict_can_be_resolved_with_custom_text() {
     let versions = ["one\ntwo", "one\ntwo mine", "one\ntwo theirs"].map(Value::from);
     let [base, mine, theirs] = &versions;
     let merged = |decision: Decision| combine(base, mine, theirs, &mut |_| decision.clone()).unwrap();
@@ -259,7 +259,7 @@ fn long_clauses(count: usize, words: usize, seed: usize) -> Value {
 }
 
 #[test]
-fn long_clauses_that_both_have_rewritten_are_merged_at_once() {
+fn long_clauses_rewritten_by_both_sides_merge_quickly() {
     let base = long_clauses(19, 4000, 7);
     let mine = long_clauses(20, 4000, 11);
     let theirs = long_clauses(18, 4000, 4861);
@@ -271,7 +271,7 @@ fn long_clauses_that_both_have_rewritten_are_merged_at_once() {
 }
 
 #[test]
-fn the_texts_of_a_document_share_one_limit() {
+fn strings_in_document_share_one_work_budget() {
     // 20 removed and 20 added lines.
     let [base, mine, theirs] = ["", "mine", "theirs"].map(|author| format!("{author}\n").repeat(20));
     let mut effort = 3 * 40 * 40 - 1;
@@ -285,7 +285,7 @@ fn merged(base: &Value, mine: &Value, theirs: &Value) -> Merged {
 }
 
 #[test]
-fn changes_of_different_members_are_merged() {
+fn changes_to_different_fields_are_merged() {
     let base = json!({"a": 1, "b": {"c": 1, "d": [1]}, "gone": 0, "text": "x\ny\nz\n"});
     let mine = json!({"a": 2, "b": {"c": 1, "d": [1]}, "gone": 0, "text": "X\ny\nz\n", "mine": 1});
     let theirs = json!({"a": 1, "b": {"c": 1, "d": [1, 2]}, "text": "x\ny\nZ\n", "theirs": 1});
@@ -294,7 +294,7 @@ fn changes_of_different_members_are_merged() {
 }
 
 #[test]
-fn changes_of_one_member_conflict() {
+fn changes_to_same_field_conflict() {
     let [base, mine, theirs] = [1, 2, 3].map(|price| json!({"name": "a", "price": price}));
     let Merged::Conflict(text, length) = merged(&base, &mine, &theirs) else {
         panic!("no conflict")
@@ -320,7 +320,7 @@ fn texts_are_merged_by_line() {
 }
 
 #[test]
-fn markers_differ_from_the_text() {
+fn conflict_markers_are_longer_than_markers_in_text() {
     let text = |line: &str| json!(format!("<<<<<<< an example\n{line}\n"));
     let Merged::Conflict(shown, length) = merged(&text("a"), &text("b"), &text("c")) else {
         panic!("no conflict")

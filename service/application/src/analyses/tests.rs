@@ -12,7 +12,7 @@ fn analysis(change: &Value) -> Value {
 }
 
 #[test]
-fn errors_name_the_field() {
+fn validation_errors_identify_invalid_field() {
     let parameter = |parameter: Value| json!({"parameters": {"since": parameter}});
     for (change, says) in [
         (json!({"language": "Structured Query Language"}), "language must be"),
@@ -55,7 +55,7 @@ fn errors_name_the_field() {
 }
 
 #[test]
-fn other_documents_are_no_analyses() {
+fn other_documents_are_not_parsed_as_analyses() {
     for data in [
         json!("text"),
         json!({"analysis": "of last year"}),
@@ -66,7 +66,7 @@ fn other_documents_are_no_analyses() {
 }
 
 #[test]
-fn each_type_of_parameter_has_its_range() {
+fn parameters_are_checked_against_approved_ranges() {
     let parameters = json!({
         "since": {"type": "date", "least": "2025-01-01", "most": "2025-12-31"},
         "top": {"type": "integer", "least": -1, "most": 50},

@@ -240,7 +240,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn different_evidence_has_different_keys() {
+    fn different_evidence_has_different_cache_keys() {
         let key = |platform: Platform, attestation: &Value| EvidenceKey::new(platform.kind(), attestation).digest;
         let values = [
             json!({"a": "bc"}),
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn the_size_of_all_entries_is_bounded_and_used_ones_stay() {
+    fn cache_bounds_total_size_and_retains_used_entries() {
         let cache = Cache::new(320);
         cache.insert(0, "value", 10);
         for key in 1..100 {
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_cache_keeps_the_latest_half() {
+    fn full_cache_retains_most_recent_half() {
         let cache = Cache::new(8);
         for key in 0..=8 {
             cache.insert(key, key, 1);
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_parsed_once_until_it_is_replaced() {
+    fn signing_key_is_parsed_once_until_replaced() {
         let keys = SigningKeyCache::default();
         let pems = [(); 2].map(|()| RsaKey::generate().unwrap().to_pem().unwrap());
         let read = |index: usize| keys.get("a", &pems[index]).unwrap();

@@ -438,7 +438,7 @@ mod tests {
     };
 
     #[test]
-    fn private_data_is_never_released_without_a_record() {
+    fn private_data_is_never_released_without_record() {
         let request = input("contractId", "c", "", container().request().to_string().as_bytes());
         let respond = |reads: &str| {
             run_attested(&mut with_policy(), |tx, context| {

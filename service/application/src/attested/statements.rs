@@ -215,7 +215,7 @@ mod tests {
     use crate::attested::Resolved;
 
     #[test]
-    fn statements_of_others_do_not_make_a_request_verify_its_own_again() {
+    fn cache_eviction_does_not_force_request_to_reverify_statement() {
         let mut context = AttestedContext::new(0, [0; 32], Arc::default());
         let voted = VotedLedgers {
             records: Vec::new(),

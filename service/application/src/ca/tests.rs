@@ -51,7 +51,7 @@ fn certified(now: u64, tx: &mut Tx, asked: &Value) -> Result<Certificate> {
 }
 
 #[test]
-fn an_authority_is_made_once_for_each_vote() {
+fn ca_is_generated_once_per_vote() {
     let mut tx = enabled();
     assert_eq!(refused(generate(&mut tx, "other")), (405, "CANotEnabled"));
     assert_eq!(status(&mut tx), json!({"enabled": true, "proposalIds": []}));
@@ -65,7 +65,7 @@ fn an_authority_is_made_once_for_each_vote() {
 }
 
 #[test]
-fn a_replaced_authority_is_trusted_until_its_last_certificate_has_expired() {
+fn replaced_ca_is_trusted_until_its_last_certificate_expires() {
     const DAYS: u64 = 86_400_000;
     let mut tx = enabled();
     generate(&mut tx, "c").unwrap();
@@ -90,7 +90,7 @@ fn a_replaced_authority_is_trusted_until_its_last_certificate_has_expired() {
 }
 
 #[test]
-fn an_authority_of_an_earlier_release_is_trusted_until_it_expires() {
+fn replaced_ca_without_issued_until_is_trusted_until_it_expires() {
     let mut tx = enabled();
     generate(&mut tx, "c").unwrap();
     let mut record: Value = serde_json::from_slice(&tx.get("ca.signing_keys", b"c").unwrap()).unwrap();
@@ -105,7 +105,7 @@ fn an_authority_of_an_earlier_release_is_trusted_until_it_expires() {
 }
 
 #[test]
-fn a_compromised_authority_ends_with_the_vote() {
+fn compromised_ca_is_revoked_as_soon_as_vote_passes() {
     let mut tx = enabled();
     generate(&mut tx, "c").unwrap();
     tx.put(
@@ -127,13 +127,13 @@ fn a_compromised_authority_ends_with_the_vote() {
 }
 
 #[test]
-fn d11_the_status_requires_authorisation() {
+fn d11_ca_status_requires_authorisation() {
     let answer = get_status(&mut enabled(), &token(&json!({"oid": "u", "tid": "t"})), &at("c", ""));
     assert_eq!(refused(answer), (403, "CallerNotAuthorized"));
 }
 
 #[test]
-fn d25_no_certificate_outlives_its_authority() {
+fn d25_leaf_certificate_never_outlives_its_ca() {
     let mut tx = enabled();
     assert_eq!(refused(certified(NOW, &mut tx, &request())), (404, "NoCASigningKey"));
     generate(&mut tx, "c").unwrap();
@@ -181,7 +181,7 @@ fn d25_no_certificate_outlives_its_authority() {
 }
 
 #[test]
-fn d04_invalid_certificate_requests_name_the_field() {
+fn d04_invalid_certificate_request_error_identifies_field() {
     let mut tx = enabled();
     generate(&mut tx, "c").unwrap();
     for (name, value) in [

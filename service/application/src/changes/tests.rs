@@ -62,7 +62,7 @@ fn read_secrets(tx: &mut Tx) -> (Vec<usize>, Vec<String>) {
 }
 
 #[test]
-fn a_page_ends_between_two_transactions() {
+fn changes_of_one_transaction_are_not_split_across_pages() {
     let mut tx = world();
     let mut expected = Vec::new();
     for (letter, count) in [("a", 3), ("b", 600), ("c", 700), ("d", 400), ("e", 600)] {
@@ -76,7 +76,7 @@ fn a_page_ends_between_two_transactions() {
 }
 
 #[test]
-fn the_author_of_a_proposal_is_its_proposer() {
+fn proposal_author_is_its_proposer() {
     let mut ledger = Recorded::default();
     let mut tx = world();
     propose(&mut tx, "p", "Open", r#"{"actions":[]}"#);
@@ -102,7 +102,7 @@ fn policies_are_listed_by_contract() {
 
 /// While the ledger is being indexed, the list is returned without times instead of failing.
 #[test]
-fn records_that_are_not_indexed_have_neither_time_nor_author() {
+fn unindexed_changes_omit_time_and_author() {
     struct Indexing;
     impl LedgerHistory for Indexing {
         fn time(&self, _seqno: u64) -> Option<i64> {
@@ -134,7 +134,7 @@ fn records_that_are_not_indexed_have_neither_time_nor_author() {
 }
 
 #[test]
-fn wrong_parameters_are_named() {
+fn invalid_query_error_identifies_parameter() {
     let ledger = Recorded::default();
     let mut tx = world();
     for (query, text) in [
@@ -169,13 +169,13 @@ fn read_versions(endpoint: &HistoryEndpoint, version: &str) -> Result<Value, His
 }
 
 #[test]
-fn versions_are_listed_without_their_texts() {
+fn version_list_omits_draft_contents() {
     let expected = json!({"value": [{"version": "2.10"}, {"version": "2.12"}]});
     assert_eq!(read_versions(&CONTRACT_VERSIONS, "").unwrap(), expected);
 }
 
 #[test]
-fn one_version_is_read_with_its_text_and_terms() {
+fn single_version_includes_data_and_terms() {
     let found = read_versions(&CONTRACT_VERSION, "2.10").unwrap();
     assert_eq!(
         (&found["id"], &found["version"], &found["data"]),
@@ -185,7 +185,7 @@ fn one_version_is_read_with_its_text_and_terms() {
 }
 
 #[test]
-fn versions_that_never_were_are_not_found() {
+fn unknown_versions_return_404() {
     for version in ["2.11", "3.10", "2.0", "10", "", "x"] {
         let why = refusal(read_versions(&CONTRACT_VERSION, version));
         assert_eq!((why.status, why.code), (404, "VersionNotFound"), "{version}");

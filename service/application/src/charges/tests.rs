@@ -121,7 +121,7 @@ fn charge(tx: &mut Tx, amount: u64) -> Answer {
 }
 
 #[test]
-fn a_budget_is_charged_until_nothing_is_left() {
+fn budget_is_charged_until_exhausted() {
     let mut tx = with_budgets(&json!([{"name": "privacy", "most": 8000, "warnAt": 80}, {"name": "time", "most": 5}]));
     assert_eq!(charge(&mut tx, 500).unwrap(), json!({"left": {"privacy": 7500}}));
     let both = json!({"amounts": {"privacy": 6000, "time": 1}, "purpose": "monthly report"});
@@ -161,7 +161,7 @@ fn a_budget_is_charged_until_nothing_is_left() {
 }
 
 #[test]
-fn a_budget_does_not_come_back_with_a_new_contract() {
+fn replacing_contract_does_not_reset_budget() {
     let mut tx = with_budgets(&json!([{"name": "privacy", "most": 8000}]));
     charge(&mut tx, 6000).unwrap();
     let budgets = json!([{"name": "privacy", "most": 7000, "warnAt": 80}, {"name": "privacy of 2026", "most": 7000}]);
@@ -183,7 +183,7 @@ fn a_budget_does_not_come_back_with_a_new_contract() {
 
 /// The list must include charges under replaced contracts, because they reduce the remaining budget.
 #[test]
-fn charges_of_replaced_contracts_are_listed() {
+fn charge_list_includes_replaced_contracts() {
     let mut ledger = Recorded::default();
     let mut tx = with_budgets(&json!([{"name": "privacy", "most": 1000}]));
     let later = renewed(1);
@@ -223,7 +223,7 @@ fn charges_of_replaced_contracts_are_listed() {
 }
 
 #[test]
-fn owners_are_warned_while_somebody_spends() {
+fn owners_are_warned_about_recently_charged_low_budget() {
     let mut tx = with_budgets(&json!([{"name": "privacy", "most": 1000, "warnAt": 80, "owners": [OTHER]}]));
     let warned_at = |tx: &Tx, member: &str, now: u64| terms::low_budgets(&mut tx.clone(), member, now).unwrap().len();
     let warned = |tx: &Tx, member: &str| warned_at(tx, member, NOW);
@@ -236,7 +236,7 @@ fn owners_are_warned_while_somebody_spends() {
 }
 
 #[test]
-fn bad_charges_change_nothing() {
+fn invalid_charges_leave_budget_unchanged() {
     let mut tx =
         with_budgets(&json!([{"name": "privacy", "most": 8000}, {"name": "own", "most": 1, "onlyApproved": true}]));
     for (data, status, code) in [
@@ -266,7 +266,7 @@ fn bad_charges_change_nothing() {
 }
 
 #[test]
-fn a_charge_whose_answer_was_lost_counts_once() {
+fn retried_charge_counts_once() {
     let mut tx = with_budgets(&json!([{"name": "privacy", "most": 800}]));
     let [one, two] = ["a1", "a2"].map(|digits| digits.repeat(16));
     let data = json!({"amounts": {"privacy": 500}});
@@ -291,7 +291,7 @@ fn a_charge_whose_answer_was_lost_counts_once() {
 }
 
 #[test]
-fn a_charge_counts_once_although_the_sidecar_has_a_new_key_since() {
+fn retried_charge_counts_once_after_sidecar_key_change() {
     let mut tx = with_budgets(&json!([{"name": "privacy", "most": 800}]));
     tx.put("public:ccf.gov.policies.cleanroom-c", "sample-svn", r#"["1"]"#);
     let mut tx = commit(tx);
@@ -322,7 +322,7 @@ fn a_charge_counts_once_although_the_sidecar_has_a_new_key_since() {
 
 /// Each run of a differentially private workload charges a tiny delta in addition to its epsilon.
 #[test]
-fn a_budget_counts_millionths() {
+fn budget_has_millionth_precision() {
     let mut tx = with_budgets(&json!([{"name": "delta", "most": 1, "exactMost": "0.000010", "warnAt": 80}]));
     let mut charge = |amount: &Value| send(&mut tx, NOW, None, &json!({"amounts": {"delta": amount}}), None);
     let charged = charge(&json!("0.000007")).unwrap();
@@ -345,7 +345,7 @@ fn a_budget_counts_millionths() {
 }
 
 #[test]
-fn an_auditor_names_what_a_host_has_forged() {
+fn audit_reports_forged_charge_records() {
     let mut tx = with_budgets(&json!([{"name": "privacy", "most": 8000}]));
     approve(&mut tx, "a", &["active", OTHER], &["active", OTHER]);
     charge(&mut tx, 500).unwrap();
@@ -379,7 +379,7 @@ fn an_auditor_names_what_a_host_has_forged() {
 }
 
 #[test]
-fn a_purpose_is_not_recorded_where_results_need_approval() {
+fn purpose_is_not_recorded_when_results_need_review() {
     let mut tx = with_budgets(&json!([]));
     let results = json!({"reviewers": ["active"], "needs": 1, "recipients": [{"id": "u", "idType": "user"}]});
     let terms = json!({"parties": ["active", OTHER], "results": results, "budgets": [{"name": "privacy", "most": 5}]});

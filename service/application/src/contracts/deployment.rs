@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn responses_have_the_voted_specification_and_open_proposals() {
+    fn deployment_response_includes_voted_spec_and_open_proposals() {
         let mut tx = world();
         let action = |name: &str, contract: &str| json!({"name": name, "args": {"contractId": contract}});
         let proposal = |actions: Vec<Value>| json!({ "actions": actions }).to_string();

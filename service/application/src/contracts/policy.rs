@@ -187,7 +187,7 @@ mod tests {
     };
 
     #[test]
-    fn d28_a_nonce_counts_only_if_the_evidence_binds_it() {
+    fn d28_explain_counts_nonce_only_if_evidence_binds_it() {
         let mut tx = with_policy();
         tx.put("public:ccf.gov.policies.cleanroom-c", "container-nonce-bound", "[true]");
         let mut request = container().request();

@@ -37,7 +37,7 @@ fn set_contract(id: &str) -> String {
 }
 
 #[test]
-fn a_draft_is_read_as_it_was_written() {
+fn contract_draft_round_trips_unchanged() {
     let mut tx = world();
     put(
         &mut tx,
@@ -54,13 +54,13 @@ fn a_draft_is_read_as_it_was_written() {
 }
 
 #[test]
-fn put_answers_200_without_body() {
+fn put_returns_200_with_empty_body() {
     let output = put(&mut world(), "c", r#"{"data":1}"#).unwrap();
     assert_eq!(output, Output::empty());
 }
 
 #[test]
-fn the_version_guards_against_lost_updates() {
+fn version_check_prevents_lost_updates() {
     let mut tx = world();
     put(&mut tx, "c", r#"{"data":1,"version":"9.9"}"#).unwrap();
     let mut tx = commit(tx);
@@ -89,7 +89,7 @@ fn the_version_guards_against_lost_updates() {
 }
 
 #[test]
-fn a_number_is_not_another_version_with_a_zero() {
+fn numeric_version_does_not_match_version_with_trailing_zero() {
     let mut tx = world();
     for _ in 0..8 {
         tx = commit(tx);
@@ -104,7 +104,7 @@ fn a_number_is_not_another_version_with_a_zero() {
 }
 
 #[test]
-fn texts_are_those_of_the_reference() {
+fn conflict_messages_match_azure_cgs() {
     let mut tx = world();
     put(&mut tx, "c", r#"{"data":1}"#).unwrap();
     let mut tx = commit(tx);
@@ -149,7 +149,7 @@ fn data_is_required() {
 }
 
 #[test]
-fn d04_a_body_that_is_no_json_object_is_the_callers_fault() {
+fn d04_non_object_body_returns_400() {
     for payload in [&b""[..], b"{not json", b"null", b"{\"data\":\"\xff\xfe\"}"] {
         let input = input("contractId", "c", "", payload);
         let error = put_contract(&mut world(), &member("active"), (&input).into()).unwrap_err();
@@ -158,14 +158,14 @@ fn d04_a_body_that_is_no_json_object_is_the_callers_fault() {
 }
 
 #[test]
-fn d17_accepted_members_do_not_write() {
+fn d17_accepted_members_cannot_write_contracts() {
     let input = input("contractId", "c", "", br#"{"data":1}"#);
     let error = put_contract(&mut world(), &member("accepted"), (&input).into()).unwrap_err();
     assert_eq!(error.status, 403);
 }
 
 #[test]
-fn accepted_contracts_do_not_change() {
+fn accepted_contracts_are_immutable() {
     let mut tx = world();
     accept(&mut tx, "c");
     let mut tx = commit(tx);
@@ -178,7 +178,7 @@ fn accepted_contracts_do_not_change() {
 }
 
 #[test]
-fn a_proposed_contract_is_shown_as_proposed() {
+fn contract_is_reported_as_proposed_while_proposal_is_open() {
     let mut tx = world();
     put(&mut tx, "c", r#"{"data":"draft"}"#).unwrap();
     propose(&mut tx, "p1", "Open", &set_contract("c"));
@@ -192,7 +192,7 @@ fn a_proposed_contract_is_shown_as_proposed() {
 }
 
 #[test]
-fn d37_a_proposed_contract_without_data_is_still_readable() {
+fn d37_proposed_contract_without_data_is_readable() {
     for contract in ["null", "5", "{}"] {
         let mut tx = world();
         let proposal =
@@ -238,7 +238,7 @@ fn contracts_are_listed_by_state() {
 }
 
 #[test]
-fn ids_are_not_decoded() {
+fn contract_ids_are_not_percent_decoded() {
     let mut tx = world();
     put(&mut tx, "a%20b%2Fc", r#"{"data":"x"}"#).unwrap();
     assert!(
@@ -249,7 +249,7 @@ fn ids_are_not_decoded() {
 }
 
 #[test]
-fn a_put_depends_on_the_draft_that_it_replaces() {
+fn concurrent_puts_of_same_draft_conflict() {
     let mut first = world();
     let mut second = first.clone();
     put(&mut first, "c", r#"{"data":1}"#).unwrap();
@@ -261,7 +261,7 @@ fn a_put_depends_on_the_draft_that_it_replaces() {
 
 proptest! {
     #[test]
-    fn any_truthy_data_comes_back(key in "[a-z]{1,8}", number in any::<i32>(), words in ".{1,20}") {
+    fn any_truthy_data_round_trips(key in "[a-z]{1,8}", number in any::<i32>(), words in ".{1,20}") {
         let data = json!({ key: [number, words] });
         let mut tx = world();
         put(&mut tx, "c", &json!({ "data": data }).to_string()).unwrap();

@@ -42,7 +42,7 @@ fn list(tx: &mut Tx) -> String {
 }
 
 #[test]
-fn a_clean_room_adds_and_removes_a_delegation() {
+fn clean_room_can_add_and_remove_delegation() {
     let mut tx = with_policy();
     let change = |word: &str, values: &[&str]| json!({"type": word, "claims": {"x-ms-sevsnpvm-hostdata": values}});
     assert_eq!(list(&mut tx), r#"{"value":[]}"#);
@@ -73,7 +73,7 @@ fn adds(value: &str) -> Value {
 }
 
 #[test]
-fn a_delegation_ends_when_the_delegator_loses_access() {
+fn delegation_lapses_when_delegator_loses_access() {
     let mut tx = with_policy();
     let other = machine();
     let registers = tx.get(POLICY, b"pcr4").unwrap();
@@ -116,7 +116,7 @@ fn a_delegation_ends_when_the_delegator_loses_access() {
 }
 
 #[test]
-fn a_delegated_policy_depends_on_every_delegator() {
+fn delegated_policy_requires_every_delegator_to_stay_admitted() {
     let mut tx = with_policy();
     put(&mut tx, "secrets", "s", &adds("aa")).unwrap();
     put_by(&machine(), &mut tx, "secrets", "s", &adds("bb")).unwrap();
@@ -140,7 +140,7 @@ fn a_delegated_policy_depends_on_every_delegator() {
 
 /// The policy lists only one TPM register, whereas the software digest is computed from three.
 #[test]
-fn what_withdrawn_software_has_delegated_ends() {
+fn delegation_lapses_when_delegator_software_is_withdrawn() {
     let mut tx = with_policy();
     let room = machine();
     put_by(&room, &mut tx, "secrets", "s", &adds("bb")).unwrap();
@@ -180,7 +180,7 @@ fn delegation_requires_consent() {
 }
 
 #[test]
-fn d36_a_contract_cannot_delegate_the_id_of_another_contract() {
+fn d36_contract_cannot_delegate_another_contracts_id_as_subject() {
     let mut tx = with_policy();
     let federation = oidc::FEDERATION;
     put(&mut tx, federation, "d", &adds("aa")).unwrap();
@@ -202,7 +202,7 @@ fn d36_a_contract_cannot_delegate_the_id_of_another_contract() {
 }
 
 #[test]
-fn d04_wrong_changes_are_named() {
+fn d04_invalid_change_error_identifies_field() {
     for (data, named) in [
         (json!({"type": "x", "claims": {}}), "type"),
         (json!({"type": "add"}), "claims"),
@@ -224,7 +224,7 @@ fn d04_wrong_changes_are_named() {
 }
 
 #[test]
-fn a_delegate_gets_only_what_was_delegated() {
+fn delegate_receives_only_delegated_secret() {
     let mut tx = with_policy();
     let other = machine();
     tx.put(POLICY, "pcr4", r#"["another image"]"#);
@@ -274,7 +274,7 @@ fn changed(claims: &Value, change: PolicyChange, requested: &Value) -> Result<Va
 }
 
 #[test]
-fn values_are_added_once() {
+fn adding_claim_values_deduplicates() {
     for (before, asked, after) in [
         (json!({}), json!({"a": "x"}), json!({"a": ["x"]})),
         (json!({}), json!({"a": ["x", "x", "y", 1]}), json!({"a": ["x", "y", 1]})),
@@ -291,7 +291,7 @@ fn values_are_added_once() {
 }
 
 #[test]
-fn existing_values_are_removed() {
+fn only_existing_claim_values_can_be_removed() {
     for (before, asked, after) in [
         (json!({"a": ["x", "y"]}), json!({"a": "x"}), Ok(json!({"a": ["y"]}))),
         (
@@ -316,7 +316,7 @@ fn existing_values_are_removed() {
 }
 
 #[test]
-fn values_have_the_types_of_evidence() {
+fn claim_values_must_be_non_empty_and_scalar() {
     for asked in [
         json!({"a": []}),
         json!({"a": null}),

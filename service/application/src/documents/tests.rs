@@ -25,7 +25,7 @@ fn set_document(id: &str) -> String {
 }
 
 #[test]
-fn a_draft_becomes_proposed_and_accepted() {
+fn member_document_moves_from_draft_to_proposed_to_accepted() {
     let mut tx = with_contract();
     assert_eq!(
         put(&mut tx, "d", r#"{"contractId":"c","data":"x"}"#).unwrap(),
@@ -54,7 +54,7 @@ fn a_draft_becomes_proposed_and_accepted() {
 }
 
 #[test]
-fn refusals_come_in_order() {
+fn member_document_validation_errors_follow_fixed_order() {
     for (payload, status, code, message) in [
         (
             "null",
@@ -100,7 +100,7 @@ fn refusals_come_in_order() {
 }
 
 #[test]
-fn a_change_names_the_version_that_it_replaces() {
+fn member_document_update_requires_current_version() {
     let mut tx = with_contract();
     put(&mut tx, "d", r#"{"contractId":"c","data":"x","version":"9.9"}"#).unwrap();
     let mut tx = commit(tx);
@@ -131,7 +131,7 @@ fn all_documents_are_listed_by_id() {
 }
 
 #[test]
-fn d13_the_author_of_every_draft_is_recorded() {
+fn d13_draft_author_is_recorded() {
     let mut tx = with_contract();
     put(&mut tx, "d", r#"{"contractId":"c","data":"x"}"#).unwrap();
     let author = records::get(&mut tx, MEMBER_DOCUMENT.authors, &kv::UNIT_KEY).unwrap();
@@ -142,7 +142,7 @@ fn d13_the_author_of_every_draft_is_recorded() {
 }
 
 #[test]
-fn d17_only_active_members_write() {
+fn d17_only_active_members_can_write_member_documents() {
     for caller in [member("accepted"), user("active")] {
         let input = input("documentId", "d", "", br#"{"contractId":"c","data":"x"}"#);
         assert_eq!(
@@ -153,7 +153,7 @@ fn d17_only_active_members_write() {
 }
 
 #[test]
-fn d37_a_proposed_document_without_content_is_still_readable() {
+fn d37_proposed_document_without_content_is_readable() {
     let mut tx = with_contract();
     let action = r#"{"actions":[{"name":"set_member_document","args":{"documentId":"d","document":null}}]}"#;
     propose(&mut tx, "p", "Open", action);
@@ -187,7 +187,7 @@ fn list(tx: &mut Tx, query: &str) -> Result<Value> {
 }
 
 #[test]
-fn a_draft_is_read_as_it_was_written() {
+fn user_document_draft_round_trips_unchanged() {
     let mut tx = with_contract();
     assert_eq!(put_of_user(&mut tx, "u", DRAFT).unwrap(), Output::empty());
     put_of_user(&mut tx, "plain", r#"{"contractId":"c","data":"x"}"#).unwrap();
@@ -214,7 +214,7 @@ fn a_draft_is_read_as_it_was_written() {
 }
 
 #[test]
-fn refusals_come_in_order_of_user_documents() {
+fn user_document_validation_errors_follow_fixed_order() {
     let approver = |entry: &str| format!(r#"{{"contractId":"c","data":1,"approvers":[{entry}]}}"#);
     let form = "approvers[0] must have an approverId and an approverIdType of 'member' or 'user'.";
     for (payload, status, code, message) in [
@@ -274,7 +274,7 @@ fn refusals_come_in_order_of_user_documents() {
 }
 
 #[test]
-fn an_accepted_document_does_not_change() {
+fn accepted_user_document_is_immutable() {
     let mut tx = with_contract();
     let record = r#"{"contractId":"c","data":"x","labels":{"a":"b"},"proposalId":"p","proposerId":"m","approvers":[],"finalVotes":[{"approverId":"m","ballot":"accepted"}]}"#;
     tx.put(USER_DOCUMENT.accepted, "u", record);
@@ -289,7 +289,7 @@ fn an_accepted_document_does_not_change() {
 }
 
 #[test]
-fn a_change_names_the_version_that_it_replaces_of_user_documents() {
+fn user_document_update_requires_current_version() {
     let mut tx = with_contract();
     put_of_user(&mut tx, "u", DRAFT).unwrap();
     let mut tx = commit(tx);
@@ -342,7 +342,7 @@ fn d13_drafts_are_co_authored_and_every_write_is_attributed() {
 }
 
 #[test]
-fn d15_an_approver_of_an_unknown_kind_could_never_agree() {
+fn d15_approver_of_unknown_kind_is_rejected() {
     let payload = r#"{"contractId":"c","data":1,"approvers":[{"approverId":"a","approverIdType":"robot"}]}"#;
     assert_eq!(
         refused(put_of_user(&mut with_contract(), "u", payload)),
@@ -351,7 +351,7 @@ fn d15_an_approver_of_an_unknown_kind_could_never_agree() {
 }
 
 #[test]
-fn d17_users_and_active_members_write() {
+fn d17_users_and_active_members_can_write_user_documents() {
     let mut tx = with_contract();
     tx.put("public:ccf.gov.user_identities", "oid", r#"{"data":{"tenantId":"t"}}"#);
     let mut by = |caller| {
@@ -404,7 +404,7 @@ fn invalid_selectors_are_refused() {
 }
 
 #[test]
-fn label_values_are_scalars() {
+fn label_values_must_be_scalars() {
     for labels in [json!(null), json!({}), json!({"a": "b", "c": 1, "d": false})] {
         assert_eq!(check_labels(&labels), Ok(()));
     }

@@ -41,7 +41,7 @@ fn ask(tx: &mut Tx, handler: Handler, contract: &str, info: &Value) -> Value {
 }
 
 #[test]
-fn what_the_policy_admits_may_boot_and_is_recorded_once() {
+fn admitted_application_may_boot_and_is_recorded_once() {
     for contract in ["c", ""] {
         let mut tx = voted();
         let answer = ask(&mut tx, authorise_application, contract, &info());
@@ -61,7 +61,7 @@ fn what_the_policy_admits_may_boot_and_is_recorded_once() {
 }
 
 #[test]
-fn the_metadata_name_the_gateway_of_the_contract() {
+fn metadata_reports_contract_gateway() {
     let ask = |contract: &str| {
         let input = input("contractId", contract, "", b"");
         body(&get_metadata(&mut voted(), &Caller::anonymous(), &input).unwrap())["gatewayAppId"].clone()
@@ -71,7 +71,7 @@ fn the_metadata_name_the_gateway_of_the_contract() {
 }
 
 #[test]
-fn a_refusal_has_a_reason() {
+fn refusal_includes_reason() {
     for (field, value, expected) in [
         ("appId", json!("00".repeat(20)), "do not match the contract policy"),
         (
@@ -104,7 +104,7 @@ fn a_refusal_has_a_reason() {
 }
 
 #[test]
-fn a_refusal_names_the_missing_policy_or_the_claim_that_differs() {
+fn refusal_identifies_missing_policy_or_mismatched_claim() {
     let mut tx = with_policy();
     let reason = |tx: &mut Tx, handler: Handler, contract: &str, info: &Value| {
         ask(tx, handler, contract, info)["reason"].as_str().unwrap().to_owned()
@@ -131,7 +131,7 @@ fn a_refusal_names_the_missing_policy_or_the_claim_that_differs() {
 
 /// Otherwise a member could use a contract of its own to give any program the keys of other members' applications.
 #[test]
-fn a_contract_of_some_members_counts_only_where_it_is_named() {
+fn non_unanimous_contract_applies_only_when_specified_in_url() {
     let mut tx = voted();
     let terms = json!({ "terms": { "parties": ["active"] }, "unanimous": false });
     tx.put("public:ccf.gov.contract_terms", "c", terms.to_string());
@@ -146,7 +146,7 @@ fn a_contract_of_some_members_counts_only_where_it_is_named() {
 }
 
 #[test]
-fn a_policy_that_names_nobody_admits_nobody() {
+fn policy_with_only_gateway_and_advisories_admits_nothing() {
     let mut tx = with_policy();
     for (name, value) in [
         ("dstack-app-gateway-id", "ab12"),
@@ -162,7 +162,7 @@ fn a_policy_that_names_nobody_admits_nobody() {
 }
 
 #[test]
-fn a_policy_that_names_an_application_without_its_software_admits_nobody() {
+fn policy_that_does_not_pin_software_admits_nothing() {
     for claims in [
         &["dstack-app-id"][..],
         &["dstack-app-id", "dstack-app-compose-hash"],
@@ -195,7 +195,7 @@ fn a_policy_that_names_an_application_without_its_software_admits_nobody() {
 }
 
 #[test]
-fn what_the_policy_does_not_name_makes_no_new_records() {
+fn varying_unconstrained_app_id_writes_no_new_records() {
     let mut tx = with_policy();
     for (name, digit) in [("dstack-app-compose-hash", "dd"), ("dstack-app-os-image-hash", "bb")] {
         let hash = json!([digit.repeat(32)]).to_string();
@@ -212,7 +212,7 @@ fn what_the_policy_does_not_name_makes_no_new_records() {
 }
 
 #[test]
-fn a_member_can_veto_each_boot() {
+fn withdrawn_consent_blocks_boot() {
     let mut tx = voted();
     let off = r#"{"serializedMemberToStatusMap":"[[\"active\",\"disabled\"]]"}"#;
     tx.put("public:contracts_execution_status", "c", off);
@@ -225,7 +225,7 @@ fn a_member_can_veto_each_boot() {
 }
 
 #[test]
-fn a_malformed_request_names_the_field() {
+fn malformed_request_error_identifies_field() {
     let input = input("contractId", "c", "", b"{}");
     let answer = run_attested(&mut voted(), |tx, context| {
         authorise_application(tx, &Caller::anonymous(), &input, context)

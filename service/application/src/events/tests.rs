@@ -50,7 +50,7 @@ fn list(tx: &mut Tx, query: &str) -> Value {
 }
 
 #[test]
-fn d21_events_have_both_names_of_the_iso_timestamp() {
+fn d21_events_include_iso_timestamp_under_both_field_names() {
     let mut tx = with_policy();
     assert_eq!(list(&mut tx, ""), json!([]));
     put(
@@ -74,7 +74,7 @@ fn d21_events_have_both_names_of_the_iso_timestamp() {
 }
 
 #[test]
-fn a_repeated_event_is_recorded_once() {
+fn retried_event_is_recorded_once() {
     let one = "1".repeat(32);
     let two = "2".repeat(32);
     let reviewed = json!({"reviewers": ["active"], "needs": 1, "recipients": [{"id": "u", "idType": "user"}]});
@@ -125,7 +125,7 @@ fn times_are_formatted_as_in_javascript() {
 }
 
 #[test]
-fn d21_a_timestamp_is_digits() {
+fn d21_timestamp_must_be_digit_string_within_range() {
     for (timestamp, code) in [
         (json!(null), "TimestampMissing"),
         (json!(""), "TimestampMissing"),
@@ -151,7 +151,7 @@ fn d21_a_timestamp_is_digits() {
 }
 
 #[test]
-fn refusals_come_in_order() {
+fn event_validation_errors_follow_fixed_order() {
     let mut asked = json!({});
     for (member, value, code) in [
         ("attestation", container().attestation, "AttestationMissing"),
@@ -183,7 +183,7 @@ fn refusals_come_in_order() {
 }
 
 #[test]
-fn d10_a_token_that_meets_the_policy_for_tokens_writes_events() {
+fn d10_token_that_meets_jwt_policy_can_write_events() {
     let mut tx = with_policy();
     let caller = token(
         &json!({"oid": "o", "tid": "t", "x-ms-sevsnpvm-hostdata": "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20"}),
@@ -215,7 +215,7 @@ fn events_are_accepted_without_consent() {
 }
 
 #[test]
-fn d22_links_carry_id_and_scope() {
+fn d22_next_link_includes_id_and_scope() {
     let mut tx = with_policy();
     let record = Bytes::from(r#"{"timestamp":"0000000000005","data":1}"#);
     let writes = Writes((1..10).map(|seqno| (seqno, record.clone())).collect(), usize::MAX);
@@ -244,7 +244,7 @@ fn d22_links_carry_id_and_scope() {
 }
 
 #[test]
-fn data_are_copied_from_the_ledger_unchanged() {
+fn event_data_is_copied_from_ledger_verbatim() {
     for data in ["null", r#"{"b":[1.5,null],"a":"é\"\u0001"}"#, "1e+21"] {
         let record = format!(r#"{{"timestamp":"1796000000123","data":{data}}}"#);
         let writes = Writes(vec![(7, record.into())], usize::MAX);
@@ -263,7 +263,7 @@ fn data_are_copied_from_the_ledger_unchanged() {
 
 /// A clean room could otherwise bypass its reviewers by reporting a result as an event.
 #[test]
-fn with_reviewed_results_only_parties_see_the_data_of_events() {
+fn only_parties_see_event_data_when_results_need_review() {
     let mut tx = with_policy();
     let results = json!({"reviewers": ["active"], "needs": 1, "recipients": [{"id": "u", "idType": "user"}]});
     let terms = json!({"terms": {"parties": ["active"], "results": results}});
@@ -315,7 +315,7 @@ fn with_reviewed_results_only_parties_see_the_data_of_events() {
 
 proptest! {
     #[test]
-    fn d09_keys_of_events_do_not_collide(
+    fn d09_event_storage_keys_do_not_collide(
         one in ("[a-c_-]{1,3}", "[a-c_-]{0,3}", "[a-c_-]{0,3}"),
         two in ("[a-c_-]{1,3}", "[a-c_-]{0,3}", "[a-c_-]{0,3}"),
     ) {

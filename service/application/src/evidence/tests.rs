@@ -32,7 +32,7 @@ fn read(tx: &mut Tx, who: &str, number: usize) -> Result<Value> {
 }
 
 #[test]
-fn d48_parties_read_the_evidence_and_nobody_else_does() {
+fn d48_only_parties_can_read_evidence() {
     let mut tx = with_policy();
     let caches = Caches::default();
     keep_one(&mut tx, &caches, 1, "report 1");
@@ -55,7 +55,7 @@ fn d48_parties_read_the_evidence_and_nobody_else_does() {
 }
 
 #[test]
-fn d48_the_earliest_evidence_goes_first() {
+fn d48_oldest_evidence_is_evicted_first() {
     let mut tx = with_policy();
     let caches = Caches::default();
     let long = "r".repeat(MAX_KEPT_BYTES / 10);

@@ -112,7 +112,7 @@ pub(crate) fn refusal<T: std::fmt::Debug>(result: Result<T, HistoryError>) -> Ap
 }
 
 #[test]
-fn the_author_of_a_write_is_found_in_its_entry() {
+fn write_author_is_read_from_ledger_entry() {
     let mut writes = WriteSet::default();
     writes.put(COSE_HISTORY, "member", "a signed request");
     let secrets = LedgerSecrets::from_keys([(1, AesKey::from_bytes([7; 32]).unwrap())]).unwrap();
@@ -133,7 +133,7 @@ fn the_author_of_a_write_is_found_in_its_entry() {
 }
 
 #[test]
-fn d22_links_are_encoded() {
+fn d22_link_components_are_percent_encoded() {
     assert_eq!(encode("a%20b/c?é"), "a%20b%2Fc%3F%C3%A9");
 }
 
@@ -142,7 +142,7 @@ fn range(query: &str) -> Result<Range, String> {
 }
 
 #[test]
-fn defaults_end_with_the_last_write_or_the_last_commit() {
+fn default_range_ends_at_last_write_or_last_commit() {
     assert_eq!(
         range(""),
         Ok(Range {
@@ -164,7 +164,7 @@ fn defaults_end_with_the_last_write_or_the_last_commit() {
 }
 
 #[test]
-fn numbers_are_read_as_javascript_does() {
+fn range_parameters_are_parsed_like_javascript_parse_int() {
     assert_eq!(
         range("from_seqno=12abc&to_seqno= 20").unwrap(),
         Range {
@@ -176,7 +176,7 @@ fn numbers_are_read_as_javascript_does() {
 }
 
 #[test]
-fn d04_wrong_parameters_are_named() {
+fn d04_invalid_range_error_identifies_parameter() {
     for (query, message) in [
         ("from_seqno=abc", "from_seqno is not an integer"),
         ("to_seqno=x", "to_seqno is not an integer"),
@@ -197,7 +197,7 @@ fn d04_wrong_parameters_are_named() {
 }
 
 #[test]
-fn d22_a_page_has_at_most_the_asked_number() {
+fn d22_page_covers_at_most_requested_seqnos() {
     let range = range("max_seqno_per_page=10").unwrap();
     assert_eq!((range.page_end(1), range.page_end(45)), (10, 50));
     assert_eq!(range.next_query(11), "from_seqno=11&to_seqno=50&max_seqno_per_page=10");

@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_date_that_is_ahead_is_told_until_it_has_come() {
+    fn future_request_date_is_reported_until_clock_catches_up() {
         let mut tx = world();
         sign_at(&mut tx, "active", 9_000_000);
         assert_eq!(kinds(&mut tx, 8_699), ["date"]);
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn members_hear_of_issuers_and_recoveries() {
+    fn inbox_lists_failing_issuers_and_unconfirmed_recovery() {
         let mut tx = world();
         tx.put(ISSUER_FAILURES, "https://login.example", r#"{"since":5}"#);
         tx.put(UNCONFIRMED_RECOVERY, "other", r#"{"recovery":1}"#);
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn d57_an_accepted_rollback_holds_back_the_data_of_current_members_only() {
+    fn d57_accepted_rollback_withholds_data_of_current_members_only() {
         let mut tx = world();
         let refusal = |tx: &mut Tx, owner: &str| {
             let obstacle = unconfirmed_members::obstacle(tx, "Secret 'key'", |member| member == owner).unwrap();
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_asked_to_replace_rules_of_their_own() {
+    fn custom_constitution_is_not_reported_as_outdated() {
         let mut tx = world();
         tx.put("public:ccf.gov.members.info", "other", r#"{"status":"Active"}"#);
         tx.put(

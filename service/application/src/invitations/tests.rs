@@ -39,7 +39,7 @@ fn accept(tx: &mut Tx, caller: &Caller, id: &str) -> Result<Output> {
 }
 
 #[test]
-fn an_invitation_is_accepted_once_and_then_settled() {
+fn invitation_is_accepted_once_then_finalized() {
     let mut tx = invited();
     assert_eq!(get(&mut tx, &member("accepted"), "i").unwrap(), OPEN);
     assert_eq!(accept(&mut tx, &who("a@x.com"), "i").unwrap(), Output::empty());
@@ -59,7 +59,7 @@ fn an_invitation_is_accepted_once_and_then_settled() {
 }
 
 #[test]
-fn refusals_come_in_order() {
+fn invitation_errors_follow_fixed_order() {
     let mut tx = invited();
     tx.put(INVITATIONS, "empty", r#"{"accountType":"microsoft"}"#);
     let error = get(&mut tx, &member("active"), "i9").unwrap_err();
@@ -113,7 +113,7 @@ fn refusals_come_in_order() {
 }
 
 #[test]
-fn d11_unregistered_callers_see_only_invitations_that_they_satisfy() {
+fn d11_unregistered_callers_see_only_matching_invitations() {
     let mut tx = invited();
     invite(&mut tx, "other", "b@x.com");
     assert_eq!(list(&mut tx, &who("a@x.com")), format!(r#"{{"value":[{OPEN}]}}"#));
@@ -134,13 +134,13 @@ fn d11_unregistered_callers_see_only_invitations_that_they_satisfy() {
 }
 
 #[test]
-fn d11_refusals_do_not_reveal_the_expected_claims() {
+fn d11_refusals_do_not_reveal_expected_claims() {
     let error = accept(&mut invited(), &who("b@x.com"), "i").unwrap_err();
     assert!(!error.message.contains("a@x.com"), "{error}");
 }
 
 #[test]
-fn d11_the_account_must_be_of_the_kind_that_is_invited() {
+fn d11_account_type_must_match_invitation() {
     let mut tx = invited();
     let mut foreign = who("a@x.com");
     foreign.token.as_mut().unwrap().of_entra = false;
@@ -154,7 +154,7 @@ fn d11_the_account_must_be_of_the_kind_that_is_invited() {
 }
 
 #[test]
-fn version_1_tokens_have_upn_for_the_user() {
+fn v1_tokens_use_upn_as_username() {
     let claims = |version: &str| json!({"oid": "u", "tid": "t", "ver": version, "upn": "a@x.com"});
     assert!(accept(&mut invited(), &token(&claims("1.0")), "i").is_ok());
     let error = accept(&mut invited(), &token(&claims("2.0")), "i").unwrap_err();
@@ -164,7 +164,7 @@ fn version_1_tokens_have_upn_for_the_user() {
 }
 
 #[test]
-fn every_claim_needs_one_of_its_values() {
+fn every_claim_must_match_an_allowed_value() {
     let mut tx = invited();
     tx.put(&format!("{INVITATIONS}-i"), "tid", r#"["t1","t",5]"#);
     assert!(accept(&mut tx.clone(), &who("a@x.com"), "i").is_ok());
@@ -212,7 +212,7 @@ fn members_and_users_can_read_identities() {
 }
 
 #[test]
-fn only_registered_users_have_an_active_status() {
+fn only_registered_users_have_active_status() {
     let mut tx = world();
     let caller = token(&json!({"oid": "u1", "tid": "t"}));
     assert_eq!(

@@ -177,7 +177,7 @@ fn put(tx: &mut Tx, owner: &str, kind: &str, tag: &str, bytes: &[u8]) -> Atteste
 }
 
 #[test]
-fn a_resource_is_released_to_the_session_key_and_recorded() {
+fn resource_is_released_to_session_key_and_recorded() {
     let mut tx = unprotected();
     put(&mut tx, "active", "key", "1", &[0xff; 32]).unwrap();
     let mut pod = Pod::new();
@@ -199,7 +199,7 @@ fn a_resource_is_released_to_the_session_key_and_recorded() {
 
 #[test]
 #[ignore = "needs ../shared/testdata/key-broker"]
-fn the_recorded_clients_bind_the_digest_that_is_computed_here() {
+fn binding_digest_matches_recorded_clients() {
     let mut count = 0;
     for name in [
         "first-contact",
@@ -232,7 +232,7 @@ fn the_recorded_clients_bind_the_digest_that_is_computed_here() {
 }
 
 #[test]
-fn a_refused_handshake_names_what_is_wrong() {
+fn refused_handshake_reports_cause() {
     let mut tx = unprotected();
     let mut pod = Pod::new();
     let nonce = pod.begin(&mut tx, "sample").unwrap();
@@ -278,7 +278,7 @@ fn a_refused_handshake_names_what_is_wrong() {
 
 #[test]
 #[ignore = "needs ../shared/testdata/key-broker/evidence"]
-fn genuine_evidence_of_another_session_is_refused_for_its_binding() {
+fn valid_evidence_from_another_session_fails_binding_check() {
     let genuine = recording("evidence/snp-genoa");
     let mut tx = unprotected();
     let mut pod = Pod::new();
@@ -299,7 +299,7 @@ fn device_data(nonce: &str, key: &Value) -> String {
 }
 
 #[test]
-fn a_pod_on_tdx_is_judged_with_its_gpu() {
+fn tdx_pod_is_verified_together_with_its_gpu() {
     let seconds = i64::try_from(NOW / 1000).unwrap();
     let machine = TdxMachine::new(seconds).unwrap();
     let gpu = Gpu::new(seconds).unwrap();
@@ -362,7 +362,7 @@ fn a_pod_on_tdx_is_judged_with_its_gpu() {
 }
 
 #[test]
-fn a_protected_service_refuses_unprotected_pods() {
+fn service_in_tee_rejects_pods_without_tee() {
     let mut tx = unprotected();
     let node = json!({ "status": "Trusted", "quote_info": { "format": "AMD_SEV_SNP_v1" } });
     tx.put("public:ccf.gov.nodes.info", "m", node.to_string());
@@ -372,7 +372,7 @@ fn a_protected_service_refuses_unprotected_pods() {
 }
 
 #[test]
-fn other_versions_and_platforms_are_refused_with_the_supported_ones() {
+fn unsupported_version_or_platform_error_lists_supported_values() {
     let mut tx = unprotected();
     let mut ask = |version: &str, tee: &str| {
         let request = json!({ "version": version, "tee": tee, "extra-params": "" });
@@ -389,7 +389,7 @@ fn other_versions_and_platforms_are_refused_with_the_supported_ones() {
 }
 
 #[test]
-fn a_session_goes_on_at_another_node_by_its_token_alone() {
+fn session_continues_on_another_node_with_token_only() {
     let mut tx = unprotected();
     put(&mut tx, "active", "key", "1", b"k").unwrap();
     let mut pod = Pod::new();
@@ -410,7 +410,7 @@ fn a_session_goes_on_at_another_node_by_its_token_alone() {
 }
 
 #[test]
-fn a_token_counts_beside_the_cookie_of_an_expired_session() {
+fn valid_token_is_accepted_despite_expired_session_cookie() {
     let mut tx = unprotected();
     put(&mut tx, "active", "key", "1", b"k").unwrap();
     let mut pod = Pod::new();
@@ -426,7 +426,7 @@ fn a_token_counts_beside_the_cookie_of_an_expired_session() {
 }
 
 #[test]
-fn policy_and_consent_are_judged_at_each_release() {
+fn policy_and_consent_are_checked_on_each_release() {
     let mut tx = unprotected();
     put(&mut tx, "active", "key", "1", b"k").unwrap();
     let mut pod = Pod::new();
@@ -459,7 +459,7 @@ fn policy_and_consent_are_judged_at_each_release() {
 }
 
 #[test]
-fn a_pod_that_names_no_contract_is_told_what_to_name() {
+fn unknown_contract_error_explains_resource_uri_format() {
     let mut tx = unprotected();
     let mut pod = Pod::new();
     pod.attest(&mut tx).unwrap();
@@ -473,7 +473,7 @@ fn a_pod_that_names_no_contract_is_told_what_to_name() {
 }
 
 #[test]
-fn nobody_can_take_the_place_of_a_voted_document_or_another_owner() {
+fn secret_cannot_shadow_voted_document_or_other_owners_secret() {
     let mut tx = unprotected();
     let mut pod = Pod::new();
     pod.attest(&mut tx).unwrap();
@@ -540,7 +540,7 @@ fn add_member(tx: &mut Tx, id: &str) {
 }
 
 #[test]
-fn only_parties_have_secrets_without_their_name() {
+fn uri_without_owner_resolves_only_party_secrets() {
     let mut tx = unprotected();
     add_member(&mut tx, "birch");
     let operator = json!({ "status": "Active", "member_data": { "isOperator": true } });
@@ -567,7 +567,7 @@ fn only_parties_have_secrets_without_their_name() {
 }
 
 #[test]
-fn a_successor_has_the_secrets_of_its_party_and_not_what_the_former_one_stores_later() {
+fn successor_inherits_only_secrets_stored_before_succession() {
     let mut tx = unprotected();
     add_member(&mut tx, "former");
     add_member(&mut tx, "new");
@@ -585,7 +585,7 @@ fn a_successor_has_the_secrets_of_its_party_and_not_what_the_former_one_stores_l
 }
 
 #[test]
-fn resources_have_limits() {
+fn empty_and_oversized_resources_are_rejected() {
     let store = |bytes: &[u8]| match put(&mut unprotected(), "active", "key", "1", bytes) {
         Err(HandlerError::Refused(why)) => why.code,
         _ => "",

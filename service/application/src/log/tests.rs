@@ -132,7 +132,7 @@ fn entries_are_listed_newest_first() {
 }
 
 #[test]
-fn questions_name_their_asker_once() {
+fn asker_appears_only_in_first_question_entry() {
     let mut ledger = Recorded::default();
     let mut tx = world();
     for record in [
@@ -156,7 +156,7 @@ fn questions_name_their_asker_once() {
 }
 
 #[test]
-fn members_become_active_by_their_first_acknowledgement() {
+fn first_acknowledgement_is_logged_as_activation() {
     let mut ledger = Recorded::default();
     let mut tx = world();
     tx.put(
@@ -183,7 +183,7 @@ fn members_become_active_by_their_first_acknowledgement() {
 }
 
 #[test]
-fn renewed_certificates_and_spare_keys_are_told_with_their_signer() {
+fn key_changes_are_logged_with_their_signer() {
     let mut ledger = Recorded::default();
     let mut tx = world();
     tx.put(
@@ -232,7 +232,7 @@ fn proposals_are_described_by_their_actions_and_subjects() {
 }
 
 #[test]
-fn long_texts_are_shortened() {
+fn long_entry_text_is_truncated() {
     let mut ledger = Recorded::default();
     let mut tx = world();
     tx.put(
@@ -252,7 +252,7 @@ fn long_texts_are_shortened() {
 }
 
 #[test]
-fn consent_names_the_member_who_changed_it() {
+fn consent_entry_identifies_who_changed_it() {
     let mut ledger = Recorded::default();
     let mut tx = world();
     for list in [
@@ -278,7 +278,7 @@ fn consent_names_the_member_who_changed_it() {
 }
 
 #[test]
-fn wrong_parameters_are_named() {
+fn invalid_query_error_identifies_parameter() {
     let ledger = Recorded::default();
     let mut tx = world();
     for (query, text) in [

@@ -102,7 +102,7 @@ fn verifies_as(scheme: Scheme, token: &str, key: &Value) -> bool {
 }
 
 #[test]
-fn d23_tokens_have_times_that_are_numbers() {
+fn d23_token_time_claims_are_numbers() {
     let mut tx = enabled();
     assert_eq!(refused(issued(&mut tx, &asking(&[]))), (405, "SigningKeyNotAvailable"));
     assert_eq!(generate(&mut tx).unwrap(), json!({"reqId": "1", "kid": "k-1"}));
@@ -220,7 +220,7 @@ fn kids_at(now: u64, tx: &mut Tx) -> Vec<String> {
 }
 
 #[test]
-fn d23_a_key_is_published_for_the_voted_time_before_it_signs() {
+fn d23_new_key_is_published_for_waiting_period_before_use() {
     const DAY: u64 = 86_400_000;
     let mut tx = enabled();
     tx.put(KEY.settings, "keyWaitingTime", "86400");
@@ -258,7 +258,7 @@ fn d23_a_key_is_published_for_the_voted_time_before_it_signs() {
 }
 
 #[test]
-fn d23_members_can_shorten_the_waiting_time_or_replace_a_waiting_key() {
+fn d23_members_can_shorten_waiting_period_or_replace_waiting_key() {
     let mut tx = enabled();
     tx.put(KEY.settings, "keyWaitingTime", "86400");
     generate(&mut tx).unwrap();
@@ -279,7 +279,7 @@ fn d23_members_can_shorten_the_waiting_time_or_replace_a_waiting_key() {
 }
 
 #[test]
-fn d23_a_key_stays_published_until_its_last_token_has_expired() {
+fn d23_replaced_key_stays_published_until_last_token_expires() {
     let mut tx = enabled();
     generate(&mut tx).unwrap();
     vote(&mut tx, "2");
@@ -311,7 +311,7 @@ fn d23_a_key_stays_published_until_its_last_token_has_expired() {
 }
 
 #[test]
-fn d53_a_compromised_key_is_unpublished_with_the_vote() {
+fn d53_compromised_key_is_unpublished_as_soon_as_vote_passes() {
     let mut tx = enabled();
     tx.put(KEY.settings, "keyWaitingTime", "86400");
     generate(&mut tx).unwrap();
@@ -345,7 +345,7 @@ fn d53_a_compromised_key_is_unpublished_with_the_vote() {
 }
 
 #[test]
-fn d24_the_validity_of_tokens_is_bounded() {
+fn d24_token_lifetime_is_bounded() {
     let mut tx = enabled();
     generate(&mut tx).unwrap();
     let at = |seconds: u64| (NOW_SECONDS + seconds).to_string();
@@ -385,7 +385,7 @@ fn delegate(tx: &mut Tx, contract: &str, subject: &str, (change, value): (&str, 
 }
 
 #[test]
-fn d55_a_clean_room_keeps_its_tokens_after_delegating_a_subject() {
+fn d55_clean_room_can_still_get_tokens_after_delegating_subject() {
     let mut tx = enabled();
     generate(&mut tx).unwrap();
     delegate(&mut tx, "c", "other", ("add", "aa"));
@@ -396,7 +396,7 @@ fn d55_a_clean_room_keeps_its_tokens_after_delegating_a_subject() {
 }
 
 #[test]
-fn d36_a_token_cannot_have_the_subject_of_another_contract() {
+fn d36_token_cannot_use_another_contracts_subject() {
     let mut tx = enabled();
     generate(&mut tx).unwrap();
     tx.put("public:ccf.gov.accepted_contracts", "d", "{}");
@@ -434,7 +434,7 @@ fn d36_a_token_cannot_have_the_subject_of_another_contract() {
 }
 
 #[test]
-fn d36_a_contract_can_always_use_its_own_id() {
+fn d36_contract_can_always_use_own_id_as_subject() {
     let mut tx = enabled();
     generate(&mut tx).unwrap();
     // Contract `d` delegated the subject `c` before contract `c` was accepted.
@@ -456,7 +456,7 @@ fn d36_a_contract_can_always_use_its_own_id() {
 }
 
 #[test]
-fn parameters_are_looked_at_in_order() {
+fn token_parameters_are_validated_in_order() {
     let mut tx = enabled();
     let mut query = String::new();
     for name in ["exp", "iat", "jti", "sub", "tid", "aud"] {
@@ -471,7 +471,7 @@ fn parameters_are_looked_at_in_order() {
 }
 
 #[test]
-fn the_issuer_falls_back_from_request_to_tenant_to_service() {
+fn issuer_url_falls_back_from_request_to_tenant_to_service() {
     let mut tx = enabled();
     generate(&mut tx).unwrap();
     let of = |tx: &mut Tx, change: &[(&str, &str)]| {
@@ -495,7 +495,7 @@ fn the_issuer_falls_back_from_request_to_tenant_to_service() {
 }
 
 #[test]
-fn issuers_are_set_by_tenant_and_kind_of_caller() {
+fn issuer_urls_are_stored_per_tenant_and_caller_kind() {
     let mut tx = with_policy();
     let set = |tx: &mut Tx, caller: &Caller, body: &str| {
         set_issuer_url(tx, caller, (&input("", "", "", body.as_bytes())).into())

@@ -85,7 +85,7 @@ fn invited() -> (Tx, String) {
 }
 
 #[test]
-fn invitations_are_read_and_accepted_by_their_values() {
+fn invitation_is_read_and_matched_by_revealed_values() {
     let (mut tx, _) = invited();
     let id = |claims: Value| (input("invitationId", "i", "", b""), token(&claims));
     let (request, ana) = id(json!({"oid": "u", "tid": "t", "email": NAME}));
@@ -102,7 +102,7 @@ fn invitations_are_read_and_accepted_by_their_values() {
 }
 
 #[test]
-fn the_digest_itself_is_no_accepted_claim() {
+fn digest_is_not_accepted_as_claim_value() {
     let (mut tx, digest) = invited();
     let mallory = token(&json!({"oid": "m", "tid": "t", "email": digest}));
     let request = input("invitationId", "i", "", b"");
@@ -132,7 +132,7 @@ fn identities_are_read_with_their_values() {
 }
 
 #[test]
-fn every_digest_of_a_proposal_needs_its_value() {
+fn every_digest_in_proposal_requires_matching_value() {
     let mut tx = world();
     let (digest, value) = sealed(INVITATION, NAME);
     let (_, other) = sealed(INVITATION, "other");
@@ -204,7 +204,7 @@ fn malformed_values_are_refused_without_being_quoted() {
 }
 
 #[test]
-fn a_proposal_has_a_limited_number_of_personal_values() {
+fn proposal_limits_number_of_personal_values() {
     let with = |count: usize| {
         let digests: Vec<_> = (0..count).map(|number| format!("hmac-sha256:{number:064x}")).collect();
         let arguments = json!({"invitationId": "i", "claims": {"email": digests}});
@@ -221,7 +221,7 @@ fn a_proposal_has_a_limited_number_of_personal_values() {
 }
 
 #[test]
-fn members_read_the_values_of_a_proposal_with_their_salts() {
+fn members_can_read_proposal_values_with_salts() {
     let mut tx = world();
     let (digest, value) = sealed(INVITATION, NAME);
     admit(&mut tx, &proposal(&digest), &json!([value])).unwrap();
@@ -232,7 +232,7 @@ fn members_read_the_values_of_a_proposal_with_their_salts() {
 }
 
 #[test]
-fn values_are_deleted_with_the_proposal_that_is_not_accepted() {
+fn values_are_deleted_when_proposal_is_not_accepted() {
     for state in ["Rejected", "Withdrawn", "Dropped", "Failed"] {
         let mut tx = world();
         let (digest, value) = sealed(INVITATION, NAME);
@@ -256,7 +256,7 @@ fn values_are_deleted_with_the_invitation() {
 }
 
 #[test]
-fn removing_a_user_deletes_the_values_of_its_invitation() {
+fn removing_user_deletes_invitation_values() {
     for identity in [r#"{"invitationId":"i","data":{}}"#, r#"{"data":{}}"#] {
         let (mut tx, _) = invited();
         let ana = token(&json!({"oid": "u", "tid": "t", "email": NAME}));
@@ -278,7 +278,7 @@ fn removing_a_user_deletes_the_values_of_its_invitation() {
 }
 
 #[test]
-fn stored_records_do_not_tell_the_length_of_a_value() {
+fn stored_record_length_hides_value_length() {
     let lengths: std::collections::BTreeSet<usize> = ["a", NAME]
         .map(|value| {
             let mut tx = world();
@@ -291,7 +291,7 @@ fn stored_records_do_not_tell_the_length_of_a_value() {
 }
 
 #[test]
-fn the_format_of_a_digest_is_fixed() {
+fn digest_format_is_stable() {
     let field = Field {
         kind: PersonalRecord::Invitation,
         id: "i",

@@ -7,7 +7,7 @@ use crate::{
 };
 
 #[test]
-fn only_open_proposals_count() {
+fn search_considers_only_open_proposals() {
     let mut tx = world();
     propose(
         &mut tx,
@@ -40,7 +40,7 @@ fn only_open_proposals_count() {
 }
 
 #[test]
-fn proposals_that_cannot_have_the_action_are_not_parsed() {
+fn proposals_that_cannot_contain_action_are_not_parsed() {
     let mut tx = world();
     let text = |id: &str| format!(r#"{{"actions":[{{"name":"set\u005fcontract","args":{{"contractId":"{id}"}}}}]}}"#);
     propose(
@@ -68,7 +68,7 @@ fn d05_resolved_proposals_are_not_read() {
 }
 
 #[test]
-fn a_ballot_cannot_make_a_proposal_look_open() {
+fn ballot_text_cannot_make_proposal_look_open() {
     let mut tx = world();
     let ballot = serde_json::json!({"ballots": {"m": r#"{"state":"Open"}"#}, "proposer_id": "m", "state": "Rejected"});
     tx.put(PROPOSALS_INFO, "p", ballot.to_string());
@@ -109,7 +109,7 @@ fn seqnos(page: &Value) -> Vec<u64> {
 }
 
 #[test]
-fn every_write_is_a_state() {
+fn history_has_one_entry_per_write() {
     let page = read("", &[10, 12, 20]).unwrap();
     assert_eq!(seqnos(&page), [10, 12, 20]);
     assert_eq!(
@@ -121,7 +121,7 @@ fn every_write_is_a_state() {
 }
 
 #[test]
-fn unknown_proposals_have_no_states() {
+fn unknown_proposal_has_empty_history() {
     assert_eq!(read("from_seqno=1&to_seqno=5", &[]).unwrap(), json!({"value": []}));
 }
 
@@ -138,7 +138,7 @@ fn ranges_include_both_ends() {
 }
 
 #[test]
-fn d22_pages_link_on_with_every_parameter() {
+fn d22_next_link_preserves_query_parameters() {
     let all = [10, 12, 20, 45, 50];
     let mut query = "max_seqno_per_page=3&to_seqno=50".to_owned();
     let mut seen = Vec::new();
@@ -157,7 +157,7 @@ fn d22_pages_link_on_with_every_parameter() {
 
 /// The ledger limits the size of a page, and the next link continues where the page ended.
 #[test]
-fn d22_a_page_may_end_before_the_asked_number() {
+fn d22_page_may_be_shorter_than_requested() {
     let page = read_by(2, "", &[10, 12, 20, 45]).unwrap();
     assert_eq!(seqnos(&page), [10, 12]);
     assert_eq!(
@@ -171,7 +171,7 @@ fn d22_a_page_may_end_before_the_asked_number() {
 }
 
 #[test]
-fn d04_a_wrong_range_is_the_callers_fault() {
+fn d04_invalid_range_returns_400() {
     let error = refusal(read("from_seqno=abc", &[10]));
     assert_eq!((error.status, error.code), (400, "InvalidQueryParameterValue"));
     assert_eq!(error.message, "from_seqno is not an integer");

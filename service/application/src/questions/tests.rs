@@ -222,7 +222,7 @@ impl World {
 }
 
 #[test]
-fn a_question_is_charged_once_and_has_one_answer() {
+fn question_is_charged_once_and_answered_once() {
     let mut world = World::new();
     let asked = world.ask("q", 60).unwrap();
     assert_eq!(
@@ -269,7 +269,7 @@ fn a_question_is_charged_once_and_has_one_answer() {
 }
 
 #[test]
-fn an_answer_is_a_result_that_only_its_reviewers_open() {
+fn answer_is_stored_as_result_that_only_reviewers_can_open() {
     let mut world = World::new();
     world.ask("q", 60).unwrap();
     world.begin("q").unwrap();
@@ -300,7 +300,7 @@ fn an_answer_is_a_result_that_only_its_reviewers_open() {
 }
 
 #[test]
-fn open_questions_reserve_what_they_will_take() {
+fn pending_questions_reserve_budget() {
     let mut world = World::new();
     world.ask("a", 60).unwrap();
     world.ask("b", 60).unwrap();
@@ -321,7 +321,7 @@ fn open_questions_reserve_what_they_will_take() {
 }
 
 #[test]
-fn bad_questions_are_refused_and_change_nothing() {
+fn invalid_questions_are_rejected_without_side_effects() {
     let mut world = World::new();
     for (id, youngest, code) in [
         ("q", 39, "ParameterNotApproved"),
@@ -359,7 +359,7 @@ fn bad_questions_are_refused_and_change_nothing() {
 }
 
 #[test]
-fn results_and_questions_have_different_ids() {
+fn results_and_questions_cannot_share_an_id() {
     let mut world = World::new();
     world.ask("q", 60).unwrap();
     let result = json!({"name": "n", "digest": "ab".repeat(32), "size": 5, "summary": ""});
@@ -373,7 +373,7 @@ fn results_and_questions_have_different_ids() {
 }
 
 #[test]
-fn a_forged_question_is_named() {
+fn audit_reports_forged_question() {
     let mut world = World::new();
     let (caller, request) = world.signed(|world| &world.birch, "q", &json!({"youngest": 60}));
     let asked = Input {

@@ -42,7 +42,7 @@ fn listed(ids: &str) -> Value {
 }
 
 #[test]
-fn each_member_withdraws_and_gives_its_own_consent() {
+fn each_member_controls_its_own_consent() {
     let mut tx = with_members(&[("m2", json!(null))]);
     assert_eq!(document_status(&mut tx, "execution"), r#"{"status":"enabled"}"#);
     for id in ["m2", "active"] {
@@ -67,7 +67,7 @@ fn each_member_withdraws_and_gives_its_own_consent() {
 }
 
 #[test]
-fn d14_removed_members_and_operators_cannot_disable_the_execution() {
+fn d14_removed_members_and_operators_cannot_disable_execution() {
     let roles = [
         ("operator", json!({"isOperator": true})),
         ("recovery", json!({"isRecoveryOperator": "true"})),
@@ -90,14 +90,14 @@ fn d14_removed_members_and_operators_cannot_disable_the_execution() {
 }
 
 #[test]
-fn d29_the_deprecated_path_without_an_option_refers_to_the_execution() {
+fn d29_deprecated_path_without_option_means_execution() {
     let mut tx = with_members(&[]);
     disable_contract(&mut tx, &member("active"), &input("contractId", "c", "", b"")).unwrap();
     assert!(document_status(&mut tx, "execution").contains("m[active]"));
 }
 
 #[test]
-fn refusals_come_in_order() {
+fn contract_option_errors_follow_fixed_order() {
     let mut tx = with_members(&[]);
     let mut of = |caller: &str, contract: &str, option: &str| {
         let error = enable_contract(&mut tx, &member(caller), &ask(contract, option)).unwrap_err();
@@ -114,7 +114,7 @@ fn refusals_come_in_order() {
 }
 
 #[test]
-fn unknown_options_come_before_unknown_contracts() {
+fn unknown_option_is_reported_before_unknown_contract() {
     let mut tx = with_members(&[]);
     let error = get_option(&mut tx, &member("active"), &ask("nope", "nope")).unwrap_err();
     assert_eq!((error.status, error.code), (400, "InvalidOption"));
@@ -132,7 +132,7 @@ fn unknown_options_come_before_unknown_contracts() {
 }
 
 #[test]
-fn logging_and_telemetry_are_voted() {
+fn logging_and_telemetry_are_set_by_vote() {
     let mut tx = with_members(&[]);
     let action = |name: &str| json!({"actions": [{"name": name, "args": {"contractId": "c"}}]}).to_string();
     assert_eq!(
@@ -167,7 +167,7 @@ fn logging_and_telemetry_are_voted() {
 }
 
 #[test]
-fn d12_the_consent_status_is_not_public() {
+fn d12_consent_status_is_not_public() {
     let mut tx = with_members(&[]);
     let anonymous = get_option(&mut tx, &Caller::anonymous(), &ask("c", "execution"));
     assert_eq!(refused(anonymous), (400, "AttestationMissing"));
@@ -191,7 +191,7 @@ fn consent(tx: &mut Tx, clean_room: &CleanRoom) -> (String, Option<Value>) {
 }
 
 #[test]
-fn d33_a_consent_is_recorded_once_until_it_changes() {
+fn d33_consent_check_is_recorded_once_until_it_changes() {
     let mut tx = with_policy();
     let clean_room = container();
     let (answer, record) = consent(&mut tx, &clean_room);
@@ -225,7 +225,7 @@ fn d33_a_consent_is_recorded_once_until_it_changes() {
 }
 
 #[test]
-fn options_are_disabled_until_they_are_voted() {
+fn service_options_are_disabled_until_voted() {
     let mut tx = world();
     tx.put(
         "public:ccf.gov.cgs_runtime_options",
@@ -328,7 +328,7 @@ fn d14_removed_approvers_cannot_disable_options() {
 }
 
 #[test]
-fn refusals_of_status_changes_come_in_order() {
+fn document_option_errors_follow_fixed_order() {
     let mut tx = with_document();
     for (caller, document, option, status_user_document, code) in [
         (member("accepted"), "nope", "nope", 403, "CallerNotAuthorized"),
@@ -349,7 +349,7 @@ fn refusals_of_status_changes_come_in_order() {
 }
 
 #[test]
-fn d29_a_path_without_a_contract_means_that_of_the_document() {
+fn d29_path_without_contract_uses_document_contract() {
     let mut tx = with_policy();
     tx.put(USER_DOCUMENT.accepted, "u", r#"{"contractId":"c"}"#);
     tx.put(USER_DOCUMENT.accepted, "other", r#"{"contractId":"d"}"#);
@@ -373,7 +373,7 @@ fn d29_a_path_without_a_contract_means_that_of_the_document() {
 }
 
 #[test]
-fn options_of_documents_that_are_not_accepted_are_disabled() {
+fn options_of_unaccepted_documents_are_disabled() {
     let mut tx = with_document();
     let unknown =
         get_option_user_document(&mut tx, &member("active"), &ask_user_document("c", "nope", "nope")).unwrap();

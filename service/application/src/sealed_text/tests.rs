@@ -53,7 +53,7 @@ fn version(tx: &mut Tx, id: &str) -> Value {
 }
 
 #[test]
-fn parties_read_the_text_and_others_the_commitment() {
+fn parties_see_sealed_text_and_others_only_commitment() {
     let mut tx = world();
     let written = put(&mut tx, "ada", "x", &json!({"data": TEXT, "terms": terms()})).unwrap();
     let commitment = body(written.output())["commitment"].clone();
@@ -75,7 +75,7 @@ fn parties_read_the_text_and_others_the_commitment() {
 }
 
 #[test]
-fn no_public_table_has_the_text() {
+fn sealed_text_appears_in_no_public_table() {
     let mut tx = world();
     put(&mut tx, "ada", "x", &json!({"data": TEXT, "terms": terms()})).unwrap();
     let state = tx.base();
@@ -97,7 +97,7 @@ fn no_public_table_has_the_text() {
 
 /// A short text could be guessed if the ledger contained an unkeyed digest of it.
 #[test]
-fn a_short_text_cannot_be_guessed_from_public_tables() {
+fn short_sealed_text_cannot_be_guessed_from_public_tables() {
     let mut tx = world();
     put(&mut tx, "ada", "x", &json!({"data": "yes", "terms": terms()})).unwrap();
     let told = body(read(&mut tx, &member("ada"), "x", &json!({})).unwrap().output());
@@ -124,7 +124,7 @@ fn a_short_text_cannot_be_guessed_from_public_tables() {
 }
 
 #[test]
-fn a_commitment_cannot_be_used_for_other_parties() {
+fn commitment_cannot_be_reused_with_other_parties() {
     let mut tx = world();
     put(&mut tx, "ada", "x", &json!({"data": TEXT, "terms": terms()})).unwrap();
     let data = body(&get_contract(&mut tx, &member("mallory"), &request("x", &json!({}))).unwrap())["data"].clone();
@@ -144,7 +144,7 @@ fn a_commitment_cannot_be_used_for_other_parties() {
 }
 
 #[test]
-fn clients_that_send_back_what_they_read_keep_the_text() {
+fn resubmitting_unchanged_draft_keeps_sealed_text() {
     let mut tx = world();
     put(&mut tx, "ada", "x", &json!({"data": TEXT, "terms": terms()})).unwrap();
     let shown = body(&get_contract(&mut tx, &member("ada"), &request("x", &json!({}))).unwrap());
@@ -164,7 +164,7 @@ fn clients_that_send_back_what_they_read_keep_the_text() {
 }
 
 #[test]
-fn the_text_does_not_change_while_it_is_voted_on() {
+fn sealed_text_cannot_change_while_proposed() {
     let mut tx = world();
     put(&mut tx, "ada", "x", &json!({"data": TEXT, "terms": terms()})).unwrap();
     let shown = body(&get_contract(&mut tx, &member("ada"), &request("x", &json!({}))).unwrap());
@@ -181,7 +181,7 @@ fn the_text_does_not_change_while_it_is_voted_on() {
 }
 
 #[test]
-fn clean_rooms_of_the_accepted_contract_receive_the_text() {
+fn clean_rooms_receive_sealed_text_once_contract_is_accepted() {
     let mut tx = world();
     tx.remove("public:ccf.gov.accepted_contracts", "c");
     let mut tx = commit(tx);

@@ -91,7 +91,7 @@ fn refused(asked: Result<(), String>, expected: &str) {
 }
 
 #[test]
-fn a_release_is_admitted_by_the_signature_of_its_maker() {
+fn software_is_admitted_by_publisher_signature() {
     let mut world = World::new();
     refused(
         world.ask(None),
@@ -117,7 +117,7 @@ fn a_release_is_admitted_by_the_signature_of_its_maker() {
 }
 
 #[test]
-fn a_party_stops_a_release_and_both_audits_can_tell() {
+fn held_or_withdrawn_software_is_refused_and_flagged_by_audits() {
     let mut world = World::new();
     world.ask_as(8).unwrap();
     let record: Value = serde_json::from_slice(&world.tx.get(RELEASES, b"c").unwrap()).unwrap();
@@ -147,7 +147,7 @@ fn a_party_stops_a_release_and_both_audits_can_tell() {
 }
 
 #[test]
-fn a_withdrawn_version_gets_nothing_without_its_statement_and_under_the_next_contract() {
+fn withdrawal_applies_without_statement_and_to_successor_contract() {
     let mut world = World::new();
     world.ask_as(8).unwrap();
     let noted = world.tx.get(CURRENT, b"c").unwrap();
@@ -177,7 +177,7 @@ fn a_withdrawn_version_gets_nothing_without_its_statement_and_under_the_next_con
 }
 
 #[test]
-fn evidence_that_does_not_name_its_software_is_good_until_some_is_withdrawn() {
+fn unidentified_software_is_admitted_until_any_withdrawal() {
     let mut world = World::new();
     let kind = EvidenceKind::named("snp-cvm").unwrap();
     let policy = Map::from_iter([("pcr15".to_owned(), json!(["AA"]))]);
@@ -193,7 +193,7 @@ fn evidence_that_does_not_name_its_software_is_good_until_some_is_withdrawn() {
 }
 
 #[test]
-fn software_of_a_maker_waits_after_a_recovery_for_those_who_could_have_withdrawn_it() {
+fn publisher_policy_requires_party_confirmation_after_recovery() {
     let mut world = World::new();
     let recovery = json!({"createTransactionId": "4.100", "lastTransactionId": "2.99"});
     world.tx.put(terms::RECOVERIES, "1", recovery.to_string());

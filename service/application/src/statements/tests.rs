@@ -75,7 +75,7 @@ fn release(publisher: &Publisher, feed: &str) -> Vec<u8> {
 }
 
 #[test]
-fn members_register_any_statement_once() {
+fn member_can_register_any_statement_once() {
     let (mut tx, _) = service();
     let statement = release(&Publisher::new(now()).unwrap(), "helio/model");
     assert_eq!(
@@ -122,7 +122,7 @@ fn members_register_any_statement_once() {
 }
 
 #[test]
-fn admitted_publishers_register_their_subjects_without_a_member() {
+fn approved_publisher_can_register_own_subjects_without_member() {
     let (mut tx, _) = service();
     let publisher = Publisher::new(now()).unwrap();
     let statement = release(&publisher, "helio/model");
@@ -146,7 +146,7 @@ fn admitted_publishers_register_their_subjects_without_a_member() {
 
 /// A statement is registered without its unprotected header, so its certificates must be in the protected header.
 #[test]
-fn a_statement_is_registered_with_its_certificates_or_not_at_all() {
+fn statement_without_protected_certificates_is_rejected() {
     let (mut tx, _) = service();
     let publisher = Publisher::new(now()).unwrap();
     let release = Release {
@@ -166,7 +166,7 @@ fn a_statement_is_registered_with_its_certificates_or_not_at_all() {
 }
 
 #[test]
-fn changed_and_outdated_statements_are_refused() {
+fn tampered_or_misdated_statements_are_rejected() {
     let (mut tx, _) = service();
     let statement = release(&Publisher::new(now()).unwrap(), "helio/model");
     for at in (0..statement.len()).step_by(7) {
@@ -187,7 +187,7 @@ fn changed_and_outdated_statements_are_refused() {
 }
 
 #[test]
-fn the_service_states_accepted_proposals_and_nobody_else_does() {
+fn only_service_can_issue_statements_about_accepted_proposals() {
     let (mut tx, service) = service();
     let caller = member("active");
     let mut stated = None;
@@ -219,7 +219,7 @@ fn the_service_states_accepted_proposals_and_nobody_else_does() {
 }
 
 #[test]
-fn long_proposals_are_stated_by_their_digest() {
+fn decision_on_large_proposal_contains_only_its_digest() {
     let (mut tx, _) = service();
     let text =
         json!({ "actions": [{ "name": "set_constitution", "args": "x".repeat(MAX_ACTIONS_BYTES) }] }).to_string();
@@ -231,7 +231,7 @@ fn long_proposals_are_stated_by_their_digest() {
 }
 
 #[test]
-fn keys_from_before_a_recovery_stay_published() {
+fn keys_from_before_recovery_stay_published() {
     let (mut tx, service) = service();
     let earlier = SigningKey::generate(Curve::P384).unwrap();
     let validity = issue::Validity { from: 0, days: 1 };

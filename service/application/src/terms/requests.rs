@@ -113,7 +113,7 @@ fn of_refusal(why: &ApiError) -> char {
 }
 
 #[test]
-fn requests_match_the_table() {
+fn request_outcomes_match_terms_table() {
     let requests = TEXT.split("# == Requests").nth(1).unwrap();
     let rows: Vec<&str> = requests
         .lines()

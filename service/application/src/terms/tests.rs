@@ -89,7 +89,7 @@ fn consent(tx: &mut Tx, now: u64) -> Value {
 }
 
 #[test]
-fn nothing_is_released_after_the_end() {
+fn nothing_is_released_after_contract_expiry() {
     let mut tx = with_terms(&json!({ "validUntil": END }), true);
     let record = release(&mut tx, NOW + 6 * HOUR - 1000, "active_s").unwrap();
     assert_eq!(record["time"], "2026-11-30T06:53:19Z");
@@ -105,7 +105,7 @@ fn nothing_is_released_after_the_end() {
 
 /// A clean room's request can wait a long time to commit, and may then be rerun.
 #[test]
-fn a_release_that_was_asked_for_before_the_end_is_refused_after_it() {
+fn request_made_before_expiry_is_refused_when_rerun_after_it() {
     let mut tx = with_terms(&json!({ "validUntil": END }), true);
     let asked = request("c", "active_s");
     let mut attempts = 0;
@@ -120,7 +120,7 @@ fn a_release_that_was_asked_for_before_the_end_is_refused_after_it() {
 }
 
 #[test]
-fn a_clock_set_back_does_not_reopen_a_contract_once_a_member_has_signed_after_its_end() {
+fn clock_rollback_cannot_reopen_contract_after_later_signature() {
     let mut tx = with_terms(&json!({ "validUntil": END }), true);
     sign_at(&mut tx, "active", NOW + 5 * HOUR);
     let record = release(&mut tx, NOW, "active_s").unwrap();
@@ -143,7 +143,7 @@ fn a_clock_set_back_does_not_reopen_a_contract_once_a_member_has_signed_after_it
 }
 
 #[test]
-fn a_contract_is_paused_while_a_party_is_missing() {
+fn contract_is_paused_while_party_is_missing() {
     for info in [
         None,
         Some(r#"{"status":"Accepted"}"#),
@@ -164,7 +164,7 @@ fn a_contract_is_paused_while_a_party_is_missing() {
 }
 
 #[test]
-fn only_parties_withdraw_consent() {
+fn only_parties_can_withdraw_consent() {
     let mut tx = with_terms(&json!({ "parties": ["active"] }), false);
     let withdraw = |tx: &mut Tx, id: &str| disable_contract(tx, &member(id), &input("contractId", "c", "", b""));
     assert_eq!(refused(withdraw(&mut tx, "other")), (403, "NotParty"));
@@ -174,7 +174,7 @@ fn only_parties_withdraw_consent() {
 }
 
 #[test]
-fn a_party_with_a_new_id_keeps_its_consent_and_its_secrets() {
+fn party_with_new_id_keeps_consent_and_secrets() {
     let mut tx = with_terms(&json!({ "parties": ["active", "new"] }), false);
     tx.put("public:ccf.gov.members.info", "new", r#"{"status":"Active"}"#);
     assert_eq!(code(release(&mut tx, NOW, "other_s")), "NotParty");
@@ -199,7 +199,7 @@ fn a_party_with_a_new_id_keeps_its_consent_and_its_secrets() {
 }
 
 #[test]
-fn a_new_id_by_the_rules_of_an_earlier_release_is_that_of_owners_and_first_reviewers_too() {
+fn party_id_change_applies_to_budget_owners_and_first_reviewers() {
     let recipients = json!([{"id": "new", "idType": "member"}]);
     let results = json!({"reviewers": ["new"], "needs": 1, "recipients": recipients, "firstReviewers": ["other"]});
     let budgets = json!([{"name": "privacy", "most": 5, "owners": ["active", "other"]}]);
@@ -214,7 +214,7 @@ fn a_new_id_by_the_rules_of_an_earlier_release_is_that_of_owners_and_first_revie
 }
 
 #[test]
-fn secrets_of_others_are_kept_from_a_contract_that_they_did_not_agree_to() {
+fn non_party_secrets_stored_before_acceptance_are_withheld() {
     let mut tx = with_terms(&json!({ "parties": ["active"] }), false);
     assert_eq!(code(release(&mut tx, NOW, "active_s")), "released");
     assert_eq!(code(release(&mut tx, NOW, "other_s")), "NotParty");
@@ -263,7 +263,7 @@ fn with_id(room: &CleanRoom, id: &str) -> Input {
 }
 
 #[test]
-fn a_release_whose_answer_was_lost_counts_once() {
+fn retried_release_counts_once() {
     let mut tx = with_terms(&json!({ "limits": [{"kind": "secret", "most": 1}] }), true);
     let asked = with_id(&container(), &"a1".repeat(16));
     let first = release_to(&mut tx, NOW, &asked).unwrap();
@@ -289,7 +289,7 @@ fn a_release_whose_answer_was_lost_counts_once() {
 
 /// Docker and Kubernetes repeatedly restart a failing workload while its sidecar keeps running.
 #[test]
-fn a_clean_room_that_asks_again_for_the_same_secret_uses_up_no_limit() {
+fn repeated_requests_for_same_secret_count_once_within_window() {
     let mut tx = with_terms(&json!({ "limits": [{"kind": "secret", "most": 2}] }), true);
     for start in 0..20 {
         let asked = with_id(&container(), &format!("{start:032x}"));
@@ -307,7 +307,7 @@ fn a_clean_room_that_asks_again_for_the_same_secret_uses_up_no_limit() {
 }
 
 #[test]
-fn an_auditor_finds_a_release_that_pretends_to_be_a_repeated_one() {
+fn audit_detects_incorrect_repeat_flag() {
     let mut tx = with_terms(&json!({ "limits": [{"kind": "secret", "most": 5}] }), true);
     let mut record = release_to(&mut tx, NOW, &with_id(&container(), &"a1".repeat(16))).unwrap();
     let found = |record: &Value| {
@@ -322,7 +322,7 @@ fn an_auditor_finds_a_release_that_pretends_to_be_a_repeated_one() {
 }
 
 #[test]
-fn ids_of_requests_cannot_be_guessed() {
+fn short_or_malformed_request_ids_are_rejected() {
     let mut tx = with_terms(&json!({ "limits": [{"kind": "secret", "most": 5}] }), true);
     for id in ["1", &"x".repeat(32), &"a".repeat(65)] {
         let why = release_to(&mut tx, NOW, &with_id(&container(), id)).unwrap_err();
@@ -332,7 +332,7 @@ fn ids_of_requests_cannot_be_guessed() {
 }
 
 #[test]
-fn a_clock_that_alternates_between_windows_gains_nothing_in_all() {
+fn alternating_clock_cannot_exceed_total_rate_allowance() {
     let limits = json!([{"kind": "secret", "most": 1, "perSeconds": 3600}]);
     let mut tx = with_terms(&json!({ "validUntil": END, "limits": limits }), true);
     assert_eq!(code(release(&mut tx, NOW, "active_s")), "released");
@@ -345,7 +345,7 @@ fn a_clock_that_alternates_between_windows_gains_nothing_in_all() {
 }
 
 #[test]
-fn a_contract_has_what_it_replaced() {
+fn contract_inherits_secrets_from_replaced_contract() {
     let mut tx = with_terms(&json!({ "replaces": "old" }), true);
     tx.put(ACCEPTED_CONTRACTS, "old", r#"{"data":1}"#);
     tx.put(CONTRACT_TERMS, "old", r#"{"replacedBy":"c"}"#);
@@ -372,7 +372,7 @@ fn a_contract_has_what_it_replaced() {
 }
 
 #[test]
-fn consent_withdrawn_under_a_contract_stays_withdrawn_under_its_successor() {
+fn withdrawn_consent_carries_over_to_successor_contract() {
     let mut tx = with_terms(&json!({ "replaces": "old" }), true);
     tx.put(CONTRACT_TERMS, "old", r#"{"replacedBy":"c"}"#);
     let off = r#"{"serializedMemberToStatusMap":"[[\"active\",\"disabled\"]]"}"#;
@@ -387,7 +387,7 @@ fn consent_withdrawn_under_a_contract_stays_withdrawn_under_its_successor() {
 }
 
 #[test]
-fn limits_wait_after_a_recovery_until_every_party_has_signed_the_recovered_service() {
+fn limited_contract_waits_for_every_party_after_recovery() {
     let limits = json!([{"kind": "secret", "most": 5}]);
     let mut tx = with_terms(&json!({ "limits": limits }), true);
     let recovered =
@@ -416,7 +416,7 @@ fn limits_wait_after_a_recovery_until_every_party_has_signed_the_recovered_servi
 }
 
 #[test]
-fn contracts_whose_releases_are_all_counted_do_not_wait_after_a_recovery() {
+fn contract_with_no_lost_counters_does_not_wait_after_recovery() {
     let recovery = r#"{"createTransactionId":"4.1","lastTransactionId":"2.0"}"#;
     for (terms, accepted_later) in [
         (json!({ "validUntil": END }), false),
@@ -434,7 +434,7 @@ fn contracts_whose_releases_are_all_counted_do_not_wait_after_a_recovery() {
 }
 
 #[test]
-fn terms_show_what_is_left() {
+fn terms_response_reports_remaining_limits() {
     let terms = json!({"validUntil": END, "limits": [{"kind": "secret", "most": 2}]});
     let mut tx = with_terms(&terms, true);
     release(&mut tx, NOW, "active_s").unwrap();
@@ -454,7 +454,7 @@ fn terms_show_what_is_left() {
 }
 
 #[test]
-fn unknown_terms_in_force_release_nothing() {
+fn unknown_terms_in_force_block_releases() {
     let mut tx = with_terms(&json!({ "moon": "full" }), true);
     assert_eq!(code(release(&mut tx, NOW, "active_s")), "InternalError");
 }
@@ -472,7 +472,7 @@ fn checked(by: &str, contract: Value) -> Result<BTreeSet<String>> {
 }
 
 #[test]
-fn a_contract_with_terms_is_proposed_as_it_was_drafted() {
+fn contract_with_terms_must_be_proposed_as_drafted() {
     let draft: Value = serde_json::from_str(DRAFT).unwrap();
     let names = checked("ada", draft.clone()).unwrap();
     assert_eq!(names.iter().collect::<Vec<_>>(), ["parties", "sealed"]);
@@ -496,7 +496,7 @@ fn a_contract_with_terms_is_proposed_as_it_was_drafted() {
 }
 
 #[test]
-fn the_constitution_must_know_every_term() {
+fn constitution_must_support_every_term() {
     let names = BTreeSet::from(["sealed".to_owned()]);
     assert!(check_features(&names, Some(&json!({"terms": ["parties", "sealed"]}))).is_ok());
     for features in [None, Some(json!({})), Some(json!({"terms": ["parties"]}))] {

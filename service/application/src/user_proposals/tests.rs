@@ -77,7 +77,7 @@ fn proposed() -> Tx {
 }
 
 #[test]
-fn a_document_is_accepted_by_all_approvers() {
+fn document_is_accepted_once_all_approvers_accept() {
     let mut tx = proposed();
     assert_eq!(
         document(&mut tx, "u"),
@@ -105,7 +105,7 @@ fn a_document_is_accepted_by_all_approvers() {
 }
 
 #[test]
-fn one_rejection_rejects() {
+fn single_rejection_rejects_proposal() {
     let mut tx = proposed();
     assert_eq!(vote(&mut tx, &user("active"), "rejected").unwrap()["state"], "Rejected");
     assert!(document(&mut tx, "u").contains(r#""state":"Draft""#));
@@ -113,7 +113,7 @@ fn one_rejection_rejects() {
 }
 
 #[test]
-fn proposals_are_returned_as_they_were_sent() {
+fn proposal_is_returned_as_submitted() {
     let read = body(&get_proposal(&mut proposed(), &member("accepted"), &input("proposalId", "p", "", b"")).unwrap());
     let sent = proposal("u");
     assert_eq!(read["proposalId"], "p");
@@ -122,7 +122,7 @@ fn proposals_are_returned_as_they_were_sent() {
 }
 
 #[test]
-fn refusals_of_proposals_come_in_order() {
+fn proposal_errors_follow_fixed_order() {
     let without = |names: &[&str]| {
         let mut proposal = json!({"name": "nope", "approvers": [], "args": {}});
         for name in names {
@@ -200,7 +200,7 @@ fn refusals_of_proposals_come_in_order() {
 }
 
 #[test]
-fn d13_the_approvers_of_the_document_bind_its_proposals() {
+fn d13_proposal_must_list_draft_approvers() {
     let mut other = proposal("u");
     for approvers in [
         json!([{"approverId": "active", "approverIdType": "member"}]),
@@ -221,7 +221,7 @@ fn d13_the_approvers_of_the_document_bind_its_proposals() {
 }
 
 #[test]
-fn d13_a_proposal_must_equal_the_stored_draft_at_its_version() {
+fn d13_proposal_must_match_stored_draft_and_version() {
     for (pointer, value, status, code) in [
         ("documentId", json!("unknown"), 404, "UserDocumentNotFound"),
         ("document", json!(null), 400, "VersionMissing"),
@@ -242,7 +242,7 @@ fn d13_a_proposal_must_equal_the_stored_draft_at_its_version() {
 }
 
 #[test]
-fn d13_the_voted_text_is_accepted_even_if_the_draft_changes() {
+fn d13_proposed_content_is_accepted_even_if_draft_changes() {
     let mut tx = proposed();
     tx.put("public:user_documents", "u", r#"{"contractId":"c","data":"changed"}"#);
     vote(&mut tx, &member("active"), "accepted").unwrap();
@@ -251,7 +251,7 @@ fn d13_the_voted_text_is_accepted_even_if_the_draft_changes() {
 }
 
 #[test]
-fn refusals_of_ballots_come_in_order() {
+fn ballot_errors_follow_fixed_order() {
     let mut tx = proposed();
     let unknown = input("proposalId", "p9", "", b"");
     assert_eq!(
@@ -283,7 +283,7 @@ fn refusals_of_ballots_come_in_order() {
 }
 
 #[test]
-fn the_proposer_withdraws() {
+fn only_proposer_can_withdraw_open_proposal() {
     let mut tx = proposed();
     let mut by = |caller: &Caller, id: &str| withdraw(&mut tx, caller, &input("proposalId", id, "", b""));
     assert_eq!(refused(by(&member("active"), "p9")), (404, "ProposalNotFound"));
@@ -297,7 +297,7 @@ fn the_proposer_withdraws() {
 }
 
 #[test]
-fn d15_a_user_with_the_id_of_a_member_is_another_principal() {
+fn d15_user_and_member_with_same_id_are_distinct_principals() {
     let mut tx = with_drafts();
     let mut only_user = proposal("free");
     only_user["approvers"] = json!([{"approverId": "active", "approverIdType": "user"}]);
@@ -312,7 +312,7 @@ fn d15_a_user_with_the_id_of_a_member_is_another_principal() {
 }
 
 #[test]
-fn d17_accepted_members_propose_and_decide_nothing() {
+fn d17_accepted_members_cannot_propose_vote_or_withdraw() {
     let mut tx = proposed();
     let caller = member("accepted");
     assert_eq!(
@@ -339,7 +339,7 @@ fn proposed_to_a_user() -> Tx {
 }
 
 #[test]
-fn removed_approvers_are_not_waited_for() {
+fn decision_does_not_wait_for_removed_approvers() {
     let mut tx = proposed_to_a_user();
     assert_eq!(vote(&mut tx, &member("active"), "accepted").unwrap()["state"], "Open");
     let mut tx = commit(tx);
@@ -353,7 +353,7 @@ fn removed_approvers_are_not_waited_for() {
 }
 
 #[test]
-fn votes_of_all_remaining_approvers_accept() {
+fn proposal_is_accepted_by_all_remaining_approvers() {
     let mut tx = proposed_to_a_user();
     tx.remove("public:ccf.gov.users.certs", "active");
     let mut tx = commit(tx);
@@ -367,7 +367,7 @@ fn votes_of_all_remaining_approvers_accept() {
 
 /// The proposer was also an approver, so no principal remains that could withdraw the proposal.
 #[test]
-fn a_proposal_without_approvers_and_proposer_is_withdrawn() {
+fn proposal_is_withdrawn_when_approvers_and_proposer_are_removed() {
     let mut tx = proposed_to_a_user();
     vote(&mut tx, &user("active"), "accepted").unwrap();
     tx.remove("public:ccf.gov.users.certs", "active");
@@ -379,7 +379,7 @@ fn a_proposal_without_approvers_and_proposer_is_withdrawn() {
 }
 
 #[test]
-fn without_approvers_nothing_is_accepted() {
+fn proposal_without_remaining_approvers_is_not_accepted() {
     let mut tx = proposed_to_a_user();
     vote(&mut tx, &user("active"), "accepted").unwrap();
     tx.remove("public:ccf.gov.users.certs", "active");
@@ -398,7 +398,7 @@ fn without_approvers_nothing_is_accepted() {
 
 /// A document can be proposed to a user who has been invited but has not registered yet.
 #[test]
-fn approvers_that_are_not_registered_yet_are_waited_for() {
+fn decision_waits_for_approvers_not_yet_registered() {
     let mut tx = proposed();
     assert_eq!(vote(&mut tx, &member("active"), "accepted").unwrap()["state"], "Open");
     let mut tx = commit(tx);

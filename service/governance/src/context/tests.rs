@@ -24,7 +24,7 @@ fn endorsed(key: &SigningKey, days: u32) -> CertificateRequest {
 }
 
 #[test]
-fn nodes_and_the_service_get_certificates() {
+fn node_and_service_certificates_are_issued() {
     let mut tx = Consortium::active(1).tx();
     let service = Certificate::from_pem(service_certificate()).unwrap();
     let renewed = Certificate::from_pem(&issue_certificate(&mut tx, &network(10), &TestIssuer).unwrap()).unwrap();
@@ -41,7 +41,7 @@ fn nodes_and_the_service_get_certificates() {
 }
 
 #[test]
-fn certificates_respect_the_voted_maximum_validity() {
+fn certificates_respect_configured_maximum_validity() {
     let mut tx = Consortium::active(1).tx();
     let key = SigningKey::generate(Curve::P384).unwrap();
     let refusal = |tx: &mut Tx, wanted: &CertificateRequest| {
@@ -82,7 +82,7 @@ const VALIDITY: Validity = Validity {
 };
 
 #[test]
-fn what_a_stand_in_makes_looks_right_and_proves_nothing() {
+fn placeholder_certificates_are_well_formed_but_untrusted() {
     let service = SigningKey::generate(Curve::P384).unwrap();
     let service = issue::service_certificate(&service, "CCF Service", VALIDITY).unwrap();
     let node = SigningKey::generate(Curve::P384).unwrap();

@@ -16,7 +16,7 @@ fn open(tx: &mut Tx, previous: Option<&str>, next: &str) -> Result<Vec<NodeEffec
 }
 
 #[test]
-fn opening_writes_the_records_for_a_recovery() {
+fn opening_writes_recovery_records() {
     let consortium = Consortium::active(2);
     let mut tx = consortium.tx();
     let effects = open(&mut tx, None, service_certificate()).unwrap();
@@ -57,7 +57,7 @@ fn opening_again_changes_nothing() {
 }
 
 #[test]
-fn identities_must_match() {
+fn opening_requires_matching_service_identities() {
     let consortium = Consortium::active(1);
     let error = open(&mut consortium.tx(), None, &consortium.member(0).certificate)
         .unwrap_err()
@@ -77,7 +77,7 @@ fn identities_must_match() {
 }
 
 #[test]
-fn d31_the_identity_chain_of_a_restart_is_kept() {
+fn d31_opening_preserves_secret_chain_from_earlier_restart() {
     let mut consortium = Consortium::active(1);
     let mut tx = consortium.tx();
     let record = r#"{"next_version":4,"previous_ledger_secret":{"encrypted_data":"x","version":1}}"#;
@@ -95,7 +95,7 @@ fn d31_the_identity_chain_of_a_restart_is_kept() {
 }
 
 #[test]
-fn shares_require_a_participant() {
+fn opening_requires_active_recovery_participant() {
     let consortium = Consortium::accepted(1);
     let error = open(&mut consortium.tx(), None, service_certificate()).unwrap_err();
     assert!(
@@ -107,7 +107,7 @@ fn shares_require_a_participant() {
 }
 
 #[test]
-fn an_unreachable_threshold_is_an_error() {
+fn opening_fails_with_unreachable_recovery_threshold() {
     let consortium = Consortium::active(1);
     let mut tx = consortium.tx();
     tx.put(tables::SERVICE_CONFIG, UNIT_KEY.to_vec(), r#"{"recovery_threshold":2}"#);
@@ -118,7 +118,7 @@ fn an_unreachable_threshold_is_an_error() {
 }
 
 #[test]
-fn owners_get_the_whole_secret() {
+fn recovery_owner_receives_whole_secret() {
     let consortium = Consortium::active(1);
     let mut tx = consortium.tx();
     let id = consortium.member(0).id.clone();

@@ -331,7 +331,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_length_of_cbor_items_is_determined() {
+    fn skip_finds_end_of_cbor_item() {
         for (hex, behind) in [
             ("00", 0),
             ("1818ff", 1),
@@ -395,7 +395,7 @@ mod tests {
         }
 
         #[test]
-        fn whatever_a_parser_takes_is_skipped_in_the_same_way(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
+        fn skip_agrees_with_cbor_parser(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
             let mut rest = bytes.as_slice();
             if from_reader::<Value, _>(&mut rest).is_ok() {
                 prop_assert_eq!(skip(&bytes, 64), Ok(rest));

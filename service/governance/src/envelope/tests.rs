@@ -64,7 +64,7 @@ fn drop_field(fields: &mut Vec<(Value, Value)>, key: impl Into<Value>) {
 }
 
 #[test]
-fn requests_of_active_members_are_authenticated() {
+fn active_member_request_is_authenticated() {
     let consortium = Consortium::active(2);
     let message = consortium.message(1, "proposal", NOW, b"payload");
     let signed = proposal(&consortium, &message, Policy::ACTIVE).unwrap();
@@ -75,7 +75,7 @@ fn requests_of_active_members_are_authenticated() {
 }
 
 #[test]
-fn refusals_have_the_recorded_body_and_header() {
+fn rejection_matches_ccf_body_and_header() {
     let consortium = Consortium::accepted(1);
     let error = proposal(
         &consortium,
@@ -109,7 +109,7 @@ fn accepted_members_may_sign_state_digests_only() {
 /// Against a different state, a verified envelope must give the same result and read the same records as a full
 /// authentication.
 #[test]
-fn a_verified_envelope_authenticates_on_later_states() {
+fn verified_envelope_authenticates_against_later_states() {
     let consortium = Consortium::active(2);
     let id = consortium.member(0).id.clone();
     let other = consortium.member(1);
@@ -161,7 +161,7 @@ fn a_verified_envelope_authenticates_on_later_states() {
 }
 
 #[test]
-fn the_content_type_is_exact() {
+fn content_type_must_match_exactly() {
     let consortium = Consortium::active(1);
     let message = consortium.message(0, "proposal", NOW, b"");
     for (content_type, text) in [
@@ -184,7 +184,7 @@ fn the_content_type_is_exact() {
 }
 
 #[test]
-fn the_signature_must_be_that_of_a_known_member() {
+fn signature_must_come_from_known_member() {
     let ours = Consortium::active(2);
     let theirs = Consortium::active(1);
     let error = proposal(&ours, &theirs.message(0, "proposal", NOW, b""), Policy::ACTIVE).unwrap_err();
@@ -202,7 +202,7 @@ fn the_signature_must_be_that_of_a_known_member() {
 }
 
 #[test]
-fn the_algorithm_must_match_the_key() {
+fn algorithm_must_match_key() {
     let consortium = Consortium::active(1);
     let es256 = with_header(&consortium, |fields| set(fields, 1, -7));
     let error = proposal(&consortium, &es256, Policy::ACTIVE).unwrap_err();
@@ -214,7 +214,7 @@ fn the_algorithm_must_match_the_key() {
 
 /// Newer CCF tools use algorithm IDs that also specify the curve (RFC 9864).
 #[test]
-fn algorithms_may_be_named_with_their_curve() {
+fn fully_specified_algorithms_are_accepted() {
     let consortium = Consortium::active(1);
     let sign = |alg: i64| {
         let mut parts = parts(&consortium);
@@ -251,7 +251,7 @@ fn algorithms_may_be_named_with_their_curve() {
 }
 
 #[test]
-fn requests_with_unknown_critical_headers_are_refused() {
+fn unknown_critical_header_is_rejected() {
     const CRIT: i64 = 2;
     let consortium = Consortium::active(1);
     let critical = |labels: Vec<Value>| {
@@ -294,7 +294,7 @@ fn requests_with_unknown_critical_headers_are_refused() {
 }
 
 #[test]
-fn the_type_must_be_the_expected_one() {
+fn message_type_must_match_expected_type() {
     let consortium = Consortium::active(1);
     let error = proposal(&consortium, &consortium.message(0, "ballot", NOW, b""), Policy::ACTIVE).unwrap_err();
     assert_eq!(
@@ -331,7 +331,7 @@ fn d04_undecodable_messages_are_bad_requests() {
 type Change = Box<dyn Fn(&mut Vec<(Value, Value)>)>;
 
 #[test]
-fn d04_errors_name_the_invalid_header() {
+fn d04_errors_identify_invalid_header() {
     let consortium = Consortium::active(1);
     const TYPE: &str = "ccf.gov.msg.type";
     const CREATED_AT: &str = "ccf.gov.msg.created_at";
@@ -393,7 +393,7 @@ fn unknown_headers_are_ignored() {
 }
 
 #[test]
-fn a_reason_has_at_most_a_thousand_characters() {
+fn reason_of_1000_characters_is_accepted() {
     let consortium = Consortium::active(1);
     let message = with_header(&consortium, |fields| set(fields, "cgs.reason", "é".repeat(1000)));
     assert!(framing::parse(&message).is_ok());

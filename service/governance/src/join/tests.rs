@@ -90,7 +90,7 @@ fn record(tx: &mut Tx, id: &str) -> Value {
 }
 
 #[test]
-fn proven_nodes_are_trusted_until_the_service_opens() {
+fn attested_nodes_join_as_trusted_before_opening() {
     let consortium = Consortium::active(1);
     let mut tx = protected(&consortium);
     let request = request(of_snp());
@@ -120,7 +120,7 @@ fn proven_nodes_are_trusted_until_the_service_opens() {
 
 /// If virtual nodes were admitted automatically, anyone who can reach the service could obtain the service keys.
 #[test]
-fn an_unprotected_node_waits_for_admission_in_every_status() {
+fn virtual_node_always_waits_for_admission() {
     let consortium = Consortium::active(1);
     for status in [ServiceStatus::Opening, ServiceStatus::Open] {
         let mut tx = consortium.tx();
@@ -130,7 +130,7 @@ fn an_unprotected_node_waits_for_admission_in_every_status() {
 }
 
 #[test]
-fn the_first_join_records_the_encryption_key_of_the_first_node() {
+fn first_join_records_first_node_encryption_key() {
     let consortium = Consortium::active(1);
     let mut tx = consortium.tx();
     join(&mut tx, &request(of_virtual()), &host()).unwrap();
@@ -149,7 +149,7 @@ fn the_first_join_records_the_encryption_key_of_the_first_node() {
 
 #[test]
 #[expect(clippy::too_many_lines, reason = "a table of cases")]
-fn claims_outside_the_join_policy_are_refused_by_name() {
+fn rejection_identifies_claim_outside_join_policy() {
     let consortium = Consortium::active(1);
     let mut tx = protected(&consortium);
     let uvm = |svn: &str, feed: &str| UvmClaims {
@@ -254,7 +254,7 @@ fn claims_outside_the_join_policy_are_refused_by_name() {
 }
 
 #[test]
-fn the_signing_request_must_be_for_the_key_of_the_node() {
+fn signing_request_must_match_node_key() {
     let consortium = Consortium::active(1);
     let mut tx = consortium.tx();
     let mut wrong = request(of_virtual());
@@ -270,7 +270,7 @@ fn the_signing_request_must_be_for_the_key_of_the_node() {
 }
 
 #[test]
-fn a_removed_node_does_not_come_back() {
+fn retired_node_cannot_rejoin() {
     let consortium = Consortium::active(1);
     let mut tx = consortium.tx();
     let request = request(of_virtual());
@@ -279,7 +279,7 @@ fn a_removed_node_does_not_come_back() {
 }
 
 #[test]
-fn the_number_of_waiting_nodes_is_bounded() {
+fn pending_node_count_is_limited() {
     let consortium = Consortium::active(1);
     let mut tx = consortium.tx();
     for at in 0..MAX_PENDING {
@@ -298,7 +298,7 @@ fn at(request: &JoinRequest, address: &str) -> JoinRequest {
 }
 
 #[test]
-fn a_waiting_node_that_starts_again_takes_its_earlier_place() {
+fn restarted_pending_node_replaces_previous_request() {
     let consortium = Consortium::active(1);
     let mut tx = consortium.tx();
     let other = at(&request(of_virtual()), "other:1");
@@ -321,7 +321,7 @@ fn a_waiting_node_that_starts_again_takes_its_earlier_place() {
 }
 
 #[test]
-fn a_trusted_node_renews_its_record_and_not_what_was_decided() {
+fn trusted_node_rejoin_preserves_governed_fields() {
     let consortium = Consortium::active(1);
     let mut tx = protected(&consortium);
     let first = at(&request(of_snp()), "node:1");

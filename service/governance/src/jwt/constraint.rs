@@ -155,7 +155,7 @@ mod tests {
     const ANY_TENANT: &str = "https://login.microsoftonline.com/{tenantid}/v2.0";
 
     #[test]
-    fn an_ordinary_issuer_signs_its_own_tokens_without_tenant() {
+    fn non_entra_issuer_cannot_assert_tenant() {
         let own = "https://idp.example.com/x";
         assert!(admits(own, own, None));
         assert!(!admits(own, own, Some("x")));
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn an_issuer_with_key_refresh_signs_its_own_tokens() {
+    fn discovered_key_signs_only_for_its_issuer() {
         let own = "https://idp.example.com/x";
         assert!(admits_discovered(own, own, None));
         assert!(admits_discovered(own, own, Some("t")));
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn entra_tokens_are_constrained_to_the_tenant() {
+    fn entra_tokens_are_constrained_to_tenant() {
         let of = |tenant: &str| format!("https://login.microsoftonline.com/{tenant}/v2.0");
         assert!(admits(ANY_TENANT, &of("t1"), Some("t1")));
         assert!(!admits(ANY_TENANT, &of("t1"), Some("t2")));
@@ -214,7 +214,7 @@ mod tests {
     /// Applications receive version 1.0 tokens unless they set `requestedAccessTokenVersion` (MicrosoftDocs/entra-docs,
     /// `docs/identity-platform/access-tokens.md`).
     #[test]
-    fn entra_tokens_of_both_versions_belong_to_their_tenant() {
+    fn both_entra_token_versions_match_their_tenant() {
         let first = "https://sts.windows.net/t1/";
         let second = "https://login.microsoftonline.com/t1/v2.0";
         for constraint in [ANY_TENANT, first, second, "https://sts.windows.net/{tenantid}/"] {
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn the_keys_of_both_versions_are_found() {
+    fn other_entra_version_url_is_derived() {
         let base = "https://login.microsoftonline.com/t1";
         assert_eq!(other_version(&format!("{base}/v2.0")).unwrap(), base);
         assert_eq!(other_version(&format!("{base}/")).unwrap(), format!("{base}/v2.0"));
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_constrained_to_their_own_or_a_parent_domain() {
+    fn constraint_must_be_issuer_domain_or_parent() {
         for (issuer, constraint, may) in [
             ("https://idp.example.com/x", "https://idp.example.com/y", true),
             ("https://IDP.example.com:8443", "https://idp.Example.com", true),
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_discovery_document_must_name_its_issuer() {
+    fn discovery_document_must_match_issuer() {
         for (issuer, published, is) in [
             ("https://idp.example.com/x/", "https://idp.example.com/x", true),
             ("https://idp.example.com/x", "https://idp.example.com/y", false),
@@ -301,13 +301,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn nobody_but_entra_may_assert_a_tenant(host in "[a-z.]{1,12}", path in "[a-z/{}]{0,12}", tid in "[a-z{}/]{0,8}") {
+        fn only_entra_can_assert_tenant(host in "[a-z.]{1,12}", path in "[a-z/{}]{0,12}", tid in "[a-z{}/]{0,8}") {
             let constraint = format!("https://{host}/{path}");
             prop_assert!(!admits(&constraint, &constraint, Some(&tid)) || is_entra(&constraint));
         }
 
         #[test]
-        fn a_tenant_is_one_segment_of_the_issuer(tid in ".{0,12}") {
+        fn tenant_must_be_single_path_segment(tid in ".{0,12}") {
             let iss = ANY_TENANT.replace(TENANT, &tid);
             if admits(ANY_TENANT, &iss, Some(&tid)) {
                 prop_assert!(!tid.is_empty() && !tid.contains(['/', '?', '#']));

@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn the_claims_of_a_token_complete_its_subject() {
+    fn github_subject_is_completed_with_ids_from_claims() {
         let complete = "repo:ada@123456/trial@456789:environment:a:b";
         assert_eq!(with_ids(GITHUB_ISSUER, &[]).unwrap(), complete);
         assert_eq!(with_ids("https://token.actions.ada.ghe.com", &[]).unwrap(), complete);
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn repositories_without_ids_are_found() {
+    fn github_subjects_without_ids_are_detected() {
         assert_eq!(
             repository_without_ids("repo:ada/trial:ref:refs/heads/main"),
             Some("ada/trial")

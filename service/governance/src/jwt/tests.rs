@@ -72,7 +72,7 @@ fn issuer_records_match_ccf() {
 }
 
 #[test]
-fn all_keys_of_an_issuer_are_replaced_and_those_of_others_stay() {
+fn set_keys_replaces_only_that_issuers_keys() {
     let key = key(Curve::P256);
     let mut tx = empty();
     set_keys(&mut tx, ISSUER, &set(&[jwk("a", &key), jwk("b", &key)])).unwrap();
@@ -128,7 +128,7 @@ fn unchanged_keys_are_not_written() {
 }
 
 #[test]
-fn keys_come_from_key_parameters_or_the_first_certificate() {
+fn keys_come_from_parameters_or_first_certificate() {
     for curve in [Curve::P256, Curve::P384, Curve::P521] {
         let key = key(curve);
         let validity = issue::Validity { from: 0, days: 1 };
@@ -201,7 +201,7 @@ fn unsupported_keys_are_skipped() {
 }
 
 #[test]
-fn an_invalid_key_rejects_the_whole_set() {
+fn invalid_key_rejects_whole_set() {
     let good = jwk("a", &key(Curve::P256));
     let with = |name: &str, value: Value| {
         let mut changed = good.clone();
@@ -274,7 +274,7 @@ fn with_issuer(record: &Value, bundle: &str) -> Tx {
 }
 
 #[test]
-fn d32_a_refresh_requires_voted_settings() {
+fn d32_refresh_requires_voted_issuer_settings() {
     let jwks = set(&[jwk("a", &key(Curve::P256))]);
     let voted = json!({"issuer": ISSUER, "auto_refresh": true, "ca_cert_bundle_name": "b"});
     let used = Bundle {
@@ -312,7 +312,7 @@ fn d32_a_refresh_requires_voted_settings() {
 
 proptest! {
     #[test]
-    fn any_set_is_taken_or_refused(
+    fn arbitrary_jwk_set_is_stored_or_rejected_cleanly(
         kty in "RSA|EC|OKP|.{0,3}", kid in ".{0,4}", crv in "P-256|P-384|.{0,3}",
         number in "[A-Za-z0-9_-]{0,400}", x5c in prop::collection::vec("[A-Za-z0-9+/]{0,40}", 0..3),
     ) {
@@ -327,7 +327,7 @@ proptest! {
 }
 
 #[test]
-fn issuers_keys_and_bundles_are_shown() {
+fn issuers_endpoint_lists_issuers_keys_and_bundles() {
     let mut tx = Consortium::accepted(1).tx();
     let empty = json!({"caCertBundles": {}, "issuers": {}, "keys": {}});
     assert_eq!(body(&issuers(&mut tx).unwrap()), empty);

@@ -116,7 +116,7 @@ fn signs_as(consortium: &Consortium, key: &SigningKey, kid: &str) -> Option<Stri
 }
 
 #[test]
-fn d43_a_renewed_member_keeps_its_id_and_its_earlier_certificate_ends() {
+fn d43_renewal_keeps_member_id_and_revokes_old_certificate() {
     let mut consortium = Consortium::active(2);
     let id = consortium.member(1).id.clone();
     let first = SigningKey::from_pem(&consortium.member(1).key.to_pem().unwrap()).unwrap();
@@ -142,7 +142,7 @@ fn d43_a_renewed_member_keeps_its_id_and_its_earlier_certificate_ends() {
 }
 
 #[test]
-fn d43_only_the_spare_key_names_another_one_and_it_wins_against_a_thief() {
+fn d43_stolen_signing_key_cannot_replace_spare_key() {
     let mut consortium = Consortium::active(2);
     let id = consortium.member(0).id.clone();
     let everyday = SigningKey::from_pem(&consortium.member(0).key.to_pem().unwrap()).unwrap();
@@ -166,7 +166,7 @@ fn d43_only_the_spare_key_names_another_one_and_it_wins_against_a_thief() {
 }
 
 #[test]
-fn d43_the_everyday_key_replaces_a_lost_spare_key_after_thirty_days() {
+fn d43_signing_key_replaces_lost_spare_key_after_30_days() {
     const SINCE: i64 = 1_800_000_000;
     let mut consortium = Consortium::active(2);
     let id = consortium.member(0).id.clone();
@@ -232,7 +232,7 @@ fn d43_the_everyday_key_replaces_a_lost_spare_key_after_thirty_days() {
 }
 
 #[test]
-fn the_wait_for_a_new_spare_key_cannot_begin_in_the_past() {
+fn spare_key_wait_cannot_be_backdated() {
     let consortium = Consortium::active(1);
     let id = consortium.member(0).id.clone();
     let new = SigningKey::generate(Curve::P384).unwrap();
@@ -252,7 +252,7 @@ fn the_wait_for_a_new_spare_key_cannot_begin_in_the_past() {
 }
 
 #[test]
-fn a_change_takes_effect_once_at_one_service_and_for_one_member() {
+fn key_change_applies_once_to_one_service_and_member() {
     let mut consortium = Consortium::active(2);
     let [id, other] = [0, 1].map(|index| consortium.member(index).id.clone());
     let key = SigningKey::from_pem(&consortium.member(0).key.to_pem().unwrap()).unwrap();
@@ -296,7 +296,7 @@ fn a_change_takes_effect_once_at_one_service_and_for_one_member() {
 }
 
 #[test]
-fn a_certificate_that_somebody_has_or_had_is_refused() {
+fn current_or_former_certificate_cannot_be_reused() {
     let mut consortium = Consortium::active(2);
     let id = consortium.member(0).id.clone();
     let key = SigningKey::from_pem(&consortium.member(0).key.to_pem().unwrap()).unwrap();
@@ -332,7 +332,7 @@ fn a_certificate_that_somebody_has_or_had_is_refused() {
 }
 
 #[test]
-fn recovery_keys_are_replaced_and_never_added() {
+fn recovery_key_can_be_replaced_but_not_added() {
     let mut consortium = Consortium::active(2);
     let [holder, other] = [0, 1].map(|index| consortium.member(index).id.clone());
     let [first, second] =
@@ -368,7 +368,7 @@ fn recovery_keys_are_replaced_and_never_added() {
 }
 
 #[test]
-fn a_vote_that_sets_the_member_again_voids_its_spare_key() {
+fn set_member_vote_invalidates_spare_key() {
     let mut consortium = Consortium::active(1);
     let id = consortium.member(0).id.clone();
     let key = SigningKey::from_pem(&consortium.member(0).key.to_pem().unwrap()).unwrap();

@@ -250,7 +250,7 @@ mod tests {
     use crate::testing::signed;
 
     #[test]
-    fn the_latest_time_only_rises() {
+    fn latest_signed_time_never_decreases() {
         let mut tx = Tx::new(State::default());
         let note = |tx: &mut Tx, created_at: i64| {
             let request = Signed {

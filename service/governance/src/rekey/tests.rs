@@ -54,7 +54,7 @@ fn recovered(tx: &mut Tx) -> AesKey {
 }
 
 #[test]
-fn a_rekey_writes_the_chain_and_shares_of_the_new_secret() {
+fn rekey_extends_chain_and_issues_shares_for_new_secret() {
     let consortium = open();
     let mut tx = consortium.tx();
     let old = shares_of(&mut tx);
@@ -94,7 +94,7 @@ fn a_rekey_writes_the_chain_and_shares_of_the_new_secret() {
 }
 
 #[test]
-fn shares_refreshed_after_a_rekey_refer_to_its_record() {
+fn shares_refreshed_after_rekey_reference_rekey_record() {
     let mut consortium = open();
     let mut tx = consortium.tx();
     do_rekey(&mut tx, &context());
@@ -131,7 +131,7 @@ fn repeated_rekeys_in_one_transaction_count_once() {
 }
 
 #[test]
-fn a_rekey_requires_an_open_service() {
+fn rekey_requires_open_service() {
     let open = || Effect::TransitionServiceToOpen {
         previous: None,
         next: service_certificate().into(),
@@ -160,7 +160,7 @@ fn a_rekey_requires_an_open_service() {
 
 /// Shares issued concurrently with a rekey would protect the wrong secret.
 #[test]
-fn a_rekey_conflicts_with_concurrent_shares() {
+fn rekey_conflicts_with_concurrent_share_issuance() {
     let rekey: fn(&mut Tx) = |tx| drop(do_rekey(tx, &context()));
     let refresh: fn(&mut Tx) = |tx| drop(apply(tx, Effect::RefreshRecoveryShares, &context()).unwrap());
     let ack: fn(&mut Tx) = |tx| recovery_shares::issue(tx, &context()).unwrap();
@@ -191,7 +191,7 @@ fn a_rekey_conflicts_with_concurrent_shares() {
 /// After a conflict, the rekey is retried with the same key, which must never encrypt different contents under the same
 /// IV.
 #[test]
-fn each_attempt_uses_a_new_iv() {
+fn each_rekey_attempt_uses_new_iv() {
     let consortium = open();
     let iv_of = |seed: &[u8; 32]| {
         let mut tx = consortium.tx();
@@ -209,7 +209,7 @@ fn each_attempt_uses_a_new_iv() {
 }
 
 #[test]
-fn trusted_nodes_with_a_key_get_the_secret() {
+fn trusted_nodes_with_encryption_key_receive_secret() {
     let mut consortium = open();
     let mut tx = consortium.tx();
     let node = |status: &str| json!({"status": status, "encryption_pub_key": encryption_keys().0}).to_string();
@@ -229,7 +229,7 @@ fn trusted_nodes_with_a_key_get_the_secret() {
 }
 
 #[test]
-fn a_rekey_requires_enough_share_holders() {
+fn rekey_requires_enough_share_holders() {
     let mut consortium = open();
     let mut tx = consortium.tx();
     tx.remove(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, consortium.member(0).id.clone());

@@ -59,7 +59,7 @@ fn refusal(consortium: &Consortium, signed: &Signed, member: &str) -> (u16, &'st
 }
 
 #[test]
-fn d31_a_restart_waits_for_every_counted_member() {
+fn d31_restart_waits_for_every_voting_member() {
     let mut consortium = Consortium::active(3);
     assert_eq!(check(&mut consortium.tx()), Ok(()), "before any restart");
     assert_eq!(confirmation(&mut consortium.tx()), Ok(None));
@@ -91,7 +91,7 @@ fn d31_a_restart_waits_for_every_counted_member() {
 }
 
 #[test]
-fn a_statement_names_the_restart_and_its_transaction() {
+fn statement_identifies_restart_and_its_transaction() {
     let mut consortium = Consortium::active(1);
     let before = consortium.state.tx_id().to_string();
     restart(&mut consortium, 4);
@@ -113,7 +113,7 @@ fn a_statement_names_the_restart_and_its_transaction() {
 
 /// Anyone who can read the ledger can replay a confirmation.
 #[test]
-fn a_repeated_confirmation_writes_nothing() {
+fn duplicate_confirmation_writes_nothing() {
     let mut consortium = Consortium::active(2);
     restart(&mut consortium, 1);
     let signed = request(&consortium, 0);
@@ -128,7 +128,7 @@ fn a_repeated_confirmation_writes_nothing() {
 }
 
 #[test]
-fn a_confirmation_of_an_earlier_restart_proves_nothing() {
+fn confirmation_of_previous_restart_is_rejected() {
     let mut consortium = Consortium::active(1);
     restart(&mut consortium, 1);
     let earlier = request(&consortium, 0);
@@ -157,7 +157,7 @@ fn a_confirmation_of_an_earlier_restart_proves_nothing() {
 }
 
 #[test]
-fn a_member_confirms_for_itself_only() {
+fn member_cannot_confirm_for_another_member() {
     let mut consortium = Consortium::active(2);
     restart(&mut consortium, 1);
     let signed = request(&consortium, 0);
@@ -169,7 +169,7 @@ fn a_member_confirms_for_itself_only() {
 }
 
 #[test]
-fn operators_are_not_awaited() {
+fn operators_need_not_confirm_restart() {
     let mut consortium = Consortium::active(2);
     set_info(
         &mut consortium,
@@ -187,7 +187,7 @@ fn operators_are_not_awaited() {
 }
 
 #[test]
-fn a_vote_removes_a_member_who_cannot_confirm() {
+fn removing_unconfirmed_member_ends_wait() {
     let mut consortium = Consortium::active(2);
     restart(&mut consortium, 1);
     sign(&mut consortium, 0);
@@ -206,7 +206,7 @@ fn a_vote_removes_a_member_who_cannot_confirm() {
 }
 
 #[test]
-fn d43_a_restart_does_not_wait_for_a_member_whom_all_others_remove() {
+fn d43_restart_does_not_wait_for_member_pending_removal() {
     let mut consortium = Consortium::active(3);
     let [me, other, lost] = [0, 1, 2].map(|index| consortium.member(index).id.clone());
     restart(&mut consortium, 1);
@@ -245,7 +245,7 @@ fn d43_a_restart_does_not_wait_for_a_member_whom_all_others_remove() {
 }
 
 #[test]
-fn a_restart_carries_its_secret_only_to_nodes_that_have_lost_their_keys() {
+fn secret_is_carried_only_if_a_node_does_not_keep_its_key() {
     let consortium = Consortium::active(1);
     let mut tx = consortium.tx();
     let key = |byte| AesKey::from_bytes([byte; 32]).unwrap();

@@ -24,7 +24,7 @@ fn ack_of(consortium: &mut Consortium, index: usize, payload: &Value) -> Result<
 }
 
 #[test]
-fn a_member_becomes_active_by_confirming_the_digest() {
+fn acknowledging_digest_activates_member() {
     let mut consortium = Consortium::accepted(1);
     let id = consortium.member(0).id.clone();
     assert_eq!(body(&read(&mut consortium.tx(), &id).unwrap())["stateDigest"], "");
@@ -47,7 +47,7 @@ fn a_member_becomes_active_by_confirming_the_digest() {
 
 /// Anyone who can read the ledger can replay an acknowledgement.
 #[test]
-fn a_repeated_acknowledgement_writes_nothing() {
+fn duplicate_acknowledgement_writes_nothing() {
     let mut consortium = Consortium::accepted(1);
     let id = consortium.member(0).id.clone();
     let payload = json!({ "stateDigest": update_of(&mut consortium, 0) }).to_string();
@@ -78,7 +78,7 @@ fn a_repeated_acknowledgement_writes_nothing() {
 }
 
 #[test]
-fn the_threshold_follows_the_holders_until_it_is_voted() {
+fn threshold_tracks_holder_count_until_set_by_vote() {
     for (follows, needed) in [(true, 2), (false, 1)] {
         let mut consortium = Consortium::accepted(2);
         let mut tx = consortium.tx();
@@ -107,7 +107,7 @@ fn the_threshold_follows_the_holders_until_it_is_voted() {
 }
 
 #[test]
-fn a_wrong_digest_error_names_both_digests() {
+fn digest_mismatch_error_includes_both_digests() {
     let mut consortium = Consortium::accepted(1);
     update_of(&mut consortium, 0);
     let zero = "0".repeat(64);
@@ -120,14 +120,14 @@ fn a_wrong_digest_error_names_both_digests() {
 }
 
 #[test]
-fn an_acknowledgement_requires_a_fetched_digest() {
+fn acknowledgement_requires_requested_digest() {
     let mut consortium = Consortium::accepted(1);
     let error = ack_of(&mut consortium, 0, &json!({ "stateDigest": "" })).unwrap_err();
     assert_eq!(error.code, "StateDigestMismatch");
 }
 
 #[test]
-fn a_payload_without_digest_is_refused() {
+fn payload_without_digest_is_rejected() {
     let mut consortium = Consortium::accepted(1);
     for payload in [json!({}), json!([]), json!({ "stateDigest": 5 })] {
         let error = ack_of(&mut consortium, 0, &payload).unwrap_err();
@@ -137,7 +137,7 @@ fn a_payload_without_digest_is_refused() {
 }
 
 #[test]
-fn path_and_signer_must_agree() {
+fn member_in_path_must_match_signer() {
     let consortium = Consortium::accepted(2);
     let signed = consortium.signed(0, MessageType::Ack, None, "{}");
     let other = &consortium.member(1).id;
@@ -173,7 +173,7 @@ fn missing_member_records_are_reported() {
 }
 
 #[test]
-fn a_state_digest_requires_a_signature() {
+fn state_digest_requires_ledger_signature() {
     let mut tx = Tx::new(kv::State::default());
     let consortium = Consortium::accepted(1);
     let signed = consortium.signed(0, MessageType::StateDigest, None, "");
@@ -184,7 +184,7 @@ fn a_state_digest_requires_a_signature() {
 }
 
 #[test]
-fn fetching_a_digest_does_not_conflict_with_signatures() {
+fn digest_request_does_not_conflict_with_signatures() {
     let mut consortium = Consortium::accepted(1);
     let mut tx = consortium.tx();
     let signed = consortium.signed(0, MessageType::StateDigest, None, "");
@@ -206,7 +206,7 @@ fn set_status(consortium: &mut Consortium, status: ServiceStatus) {
 }
 
 #[test]
-fn activating_a_share_holder_refreshes_the_shares() {
+fn activating_share_holder_reissues_shares() {
     let mut consortium = Consortium::accepted(2);
     set_status(&mut consortium, ServiceStatus::Open);
     let digest = json!({ "stateDigest": update_of(&mut consortium, 1) });
@@ -221,7 +221,7 @@ fn activating_a_share_holder_refreshes_the_shares() {
 }
 
 #[test]
-fn share_holders_are_not_activated_during_a_recovery() {
+fn share_holders_cannot_activate_during_recovery() {
     let mut consortium = Consortium::accepted(1);
     let digest = json!({ "stateDigest": update_of(&mut consortium, 0) });
     set_status(&mut consortium, ServiceStatus::Recovering);
@@ -230,7 +230,7 @@ fn share_holders_are_not_activated_during_a_recovery() {
 }
 
 #[test]
-fn activation_keeps_the_rest_of_the_record() {
+fn activation_preserves_other_member_fields() {
     let consortium = Consortium::accepted(1);
     let mut tx = consortium.tx();
     let id = consortium.member(0).id.clone();

@@ -382,7 +382,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_index_in_progress_is_not_an_error() {
+    fn indexing_in_progress_is_not_internal_error() {
         let indexing = unanswered(QueryError::Indexing(IndexProgress { done: 3, total: 9 }));
         assert_eq!(indexing, HistoryError::NotIndexed { done: 3, total: 9 });
         let HistoryError::Refused(error) = unanswered(QueryError::Unreadable("ledger_1-9.committed: seqno 7".into()))

@@ -441,7 +441,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn measurements_are_read_from_the_evidence() {
+    fn measurement_is_read_from_evidence() {
         let info = |format: &str, raw: &[u8]| json!({"format": format, "quote": BASE64_STANDARD.encode(raw)});
         let virtual_evidence = json!({"measurement": "ab"}).to_string();
         assert_eq!(
@@ -459,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn quotes_have_the_recorded_members() {
+    fn quote_fields_match_ccf_response() {
         let record = json!({"quote_info": {"endorsements": "", "format": "Insecure_Virtual", "quote": "e30="}});
         let names = |quote: &Quote| json!(quote).as_object().unwrap().keys().cloned().collect::<Vec<_>>();
         assert_eq!(

@@ -424,7 +424,7 @@ mod tests {
     /// A name that is both generated and listed in `components.json` would hide one of the two schemas. A trailing
     /// digit means that the generator found two types with the same name.
     #[test]
-    fn schemas_have_different_names() {
+    fn schema_names_are_unique() {
         let components: Value = serde_json::from_str(COMPONENTS).unwrap();
         let written = components["schemas"].as_object().unwrap();
         for name in definitions().keys() {
@@ -437,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn optional_members_are_never_null() {
+    fn optional_fields_are_never_null() {
         let schemas = definitions();
         let draft = &schemas["ContractDraft"];
         assert_eq!(draft["required"], json!(["data"]));

@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_list_is_built_once_per_change() {
+    async fn proposal_list_is_built_once_per_change() {
         let proposals = ProposalListCache::default();
         let ask = async |state: &State| proposals.list(|| state.clone()).await.unwrap().0;
         let one = with(&State::default(), tables::PROPOSALS_INFO, "one");

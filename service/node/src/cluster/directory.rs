@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_have_access_while_they_are_members() {
+    fn only_cluster_members_are_admitted() {
         let record =
             |status: &str| json!({ "status": status, "node_to_node_interface": { "published_address": "h:1" } });
         let mut gone = record("Retired");
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_nodes_need_an_endorsement_by_the_service() {
+    fn unknown_nodes_need_service_endorsement() {
         let service_key = key();
         let other_key = key();
         let node = key();
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_without_others_accepts_no_connection() {
+    fn lone_node_accepts_no_connections() {
         let service = issue::service_certificate(&key(), "CN=s", VALIDITY).unwrap();
         let before = Known {
             own: "own".into(),

@@ -382,7 +382,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_target_is_a_trusted_node_with_the_role_and_the_interface() {
+    fn redirect_target_is_trusted_node_with_role_and_interface() {
         let mut state = State::default();
         let mut writes = WriteSet::default();
         let node = |status: &str, host: &str| json!({ "status": status, "rpc_interfaces": { "a": { "published_address": format!("{host}:1") } } });

@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn work_of_the_primary_ends_with_its_term_and_begins_anew() {
+    async fn primary_task_is_cancelled_with_term_and_restarted() {
         let (views, watched) = watch::channel(GroupView::default());
         let running = Rc::new(Cell::new(0));
         let started = Rc::new(Cell::new(0));

@@ -465,7 +465,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_must_be_in_the_certificate() {
+    fn published_address_must_be_in_certificate() {
         let names = ["iPAddress:10.0.0.5", "dNSName:localhost", "dNSName:*.example.com"].map(str::to_owned);
         for good in ["10.0.0.5:1", "localhost:1", "LOCALHOST:1", "a.example.com:1"] {
             assert_eq!(explain(good, &names), None, "{good}");

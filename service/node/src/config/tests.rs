@@ -23,7 +23,7 @@ fn refusal(path: &str, value: Value) -> String {
 }
 
 #[test]
-fn d38_the_example_has_certificates_that_last() {
+fn d38_example_config_has_long_lived_certificates() {
     let config = Config::parse(&base().to_string()).unwrap();
     assert_eq!(config.node_certificate.initial_validity_days, 90);
     let CommandKind::Start(start) = &config.command.kind else {
@@ -35,7 +35,7 @@ fn d38_the_example_has_certificates_that_last() {
 }
 
 #[test]
-fn defaults_are_those_of_ccf() {
+fn defaults_match_ccf() {
     let config = Config::parse(&base().to_string()).unwrap();
     let interface = &config.network.rpc_interfaces[0];
     assert_eq!(interface.http, HttpLimits::default());
@@ -53,7 +53,7 @@ fn defaults_are_those_of_ccf() {
 }
 
 #[test]
-fn d35_the_state_directory_is_beside_the_ledger_by_default() {
+fn d35_state_directory_defaults_to_sibling_of_ledger() {
     let mut config = base();
     config.as_object_mut().unwrap().remove("node_state");
     config["ledger"]["directory"] = json!("/data/l");
@@ -68,7 +68,7 @@ fn d35_the_state_directory_is_beside_the_ledger_by_default() {
 }
 
 #[test]
-fn d35_the_state_directory_must_not_be_in_the_ledger_directory() {
+fn d35_state_directory_inside_ledger_directory_is_rejected() {
     for directory in ["ledger", "./ledger/", "ledger/state"] {
         assert_eq!(
             refusal("/node_state/directory", json!(directory)),
@@ -79,7 +79,7 @@ fn d35_the_state_directory_must_not_be_in_the_ledger_directory() {
 }
 
 #[test]
-fn d31_the_resume_mode_is_chosen_at_start() {
+fn d31_resume_mode_is_read_from_start_section() {
     let config = with("/command/start/resume", json!("witnessed")).unwrap();
     let CommandKind::Start(start) = &config.command.kind else {
         panic!("not a start")
@@ -92,7 +92,7 @@ fn d31_the_resume_mode_is_chosen_at_start() {
 }
 
 #[test]
-fn the_admin_listener_is_optional() {
+fn admin_listener_is_optional() {
     assert_eq!(Config::parse(&base().to_string()).unwrap().admin_address, None);
     let config = with("/admin/bind_address", json!("127.0.0.1:9100")).unwrap();
     assert_eq!(config.admin_address.as_deref(), Some("127.0.0.1:9100"));
@@ -107,7 +107,7 @@ fn the_admin_listener_is_optional() {
 }
 
 #[test]
-fn unknown_members_are_named_in_full() {
+fn unknown_settings_are_reported_with_full_path() {
     assert!(refusal("/colour", json!(1)).starts_with("colour is not a known setting"));
     let interface = "/network/rpc_interfaces/primary_rpc_interface";
     assert!(
@@ -120,7 +120,7 @@ fn unknown_members_are_named_in_full() {
 }
 
 #[test]
-fn a_misspelt_section_is_reported_as_missing() {
+fn misspelt_section_is_reported_as_missing() {
     for (section, name) in [("", "network"), ("", "command"), ("/network", "rpc_interfaces")] {
         let mut config = base();
         let parent = config.pointer_mut(section).unwrap().as_object_mut().unwrap();
@@ -135,7 +135,7 @@ fn a_misspelt_section_is_reported_as_missing() {
 }
 
 #[test]
-fn wrong_values_are_named_in_full() {
+fn invalid_values_are_reported_with_full_path() {
     let interface = "/network/rpc_interfaces/primary_rpc_interface";
     let name = "network.rpc_interfaces.primary_rpc_interface";
     for (path, value, text) in [
@@ -202,7 +202,7 @@ fn wrong_values_are_named_in_full() {
 }
 
 #[test]
-fn downloads_are_opened_by_their_names_in_ccf() {
+fn operator_features_use_ccf_names() {
     let path = "/network/rpc_interfaces/primary_rpc_interface/enabled_operator_features";
     let features = with(path, json!(["LedgerChunkRead"])).unwrap().network.rpc_interfaces[0]
         .operator_features
@@ -212,7 +212,7 @@ fn downloads_are_opened_by_their_names_in_ccf() {
 }
 
 #[test]
-fn unsupported_settings_with_an_effect_are_refused_by_name() {
+fn unsupported_settings_that_change_behaviour_are_rejected() {
     for (path, value) in [
         ("/ledger/read_only_directories", json!(["old"])),
         ("/files_cleanup/max_committed_ledger_chunks", json!(5)),
@@ -235,7 +235,7 @@ fn unsupported_settings_with_an_effect_are_refused_by_name() {
 }
 
 #[test]
-fn d40_tuning_without_a_counterpart_is_accepted_with_a_warning() {
+fn d40_unsupported_tuning_settings_are_accepted_with_warning() {
     let config = with("/ledger_signatures", json!({"tx_count": 10, "delay": "100ms"})).unwrap();
     assert_eq!(config.warnings.len(), 2);
     assert!(config.warnings[0].starts_with("ledger_signatures.tx_count has no effect: every batch"));
@@ -261,7 +261,7 @@ fn d40_tuning_without_a_counterpart_is_accepted_with_a_warning() {
 }
 
 #[test]
-fn snapshots_are_taken_every_ten_thousand_transactions_unless_configured() {
+fn snapshot_interval_defaults_to_10000_transactions() {
     let config = Config::parse(&base().to_string()).unwrap();
     assert_eq!((config.snapshots.tx_count, config.warnings.len()), (10_000, 0));
     let told = json!({"directory": "s", "tx_count": 5, "read_only_directory": "old"});
@@ -287,7 +287,7 @@ fn snapshots_are_taken_every_ten_thousand_transactions_unless_configured() {
 
 /// Covers the settings that CCF has added since version 7.0.0-dev5, as described in its schema.
 #[test]
-fn later_settings_of_ccf_are_read() {
+fn newer_ccf_settings_are_accepted() {
     let mut config = base();
     config["ledger"]["max_transaction_size"] = json!("100MB");
     config["snapshots"] =
@@ -309,7 +309,7 @@ fn later_settings_of_ccf_are_read() {
 }
 
 #[test]
-fn keys_of_issuers_are_fetched_every_half_hour_unless_configured() {
+fn issuer_key_refresh_defaults_to_30_minutes() {
     assert_eq!(
         Config::parse(&base().to_string()).unwrap().jwt_key_refresh_interval,
         Duration::from_secs(1800)
@@ -325,7 +325,7 @@ fn keys_of_issuers_are_fetched_every_half_hour_unless_configured() {
 }
 
 #[test]
-fn other_commands_are_read() {
+fn commands_other_than_start_are_parsed() {
     let mut config = base();
     config["command"]["type"] = json!("Join");
     assert_eq!(
@@ -347,7 +347,7 @@ fn other_commands_are_read() {
 }
 
 #[test]
-fn the_earlier_certificate_is_not_overwritten_by_the_new_one() {
+fn recovery_cannot_overwrite_previous_service_certificate() {
     let mut config = base();
     config["command"] = json!({"type": "Recover", "service_certificate_file": "service.pem"});
     assert!(Config::parse(&config.to_string()).is_ok());
@@ -360,7 +360,7 @@ fn the_earlier_certificate_is_not_overwritten_by_the_new_one() {
 }
 
 #[test]
-fn files_are_named() {
+fn unreadable_or_invalid_config_files_are_reported() {
     let error = Config::load(Path::new("/nonexistent/node.json"))
         .unwrap_err()
         .to_string();
@@ -378,7 +378,7 @@ fn files_are_named() {
 }
 
 #[test]
-fn files_have_limits() {
+fn oversized_or_malformed_config_files_are_rejected() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("node.json");
     let deep = "[".repeat(200);
@@ -409,7 +409,7 @@ fn files_have_limits() {
 
 /// Editors on Windows add a byte order mark, or save files as UTF-16.
 #[test]
-fn text_encodings_of_editors_are_accepted() {
+fn utf8_bom_and_utf16_config_files_are_accepted() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("node.json");
     let text = serde_json::to_string_pretty(&base()).unwrap();
@@ -428,7 +428,7 @@ fn text_encodings_of_editors_are_accepted() {
 const INTERFACE: &str = "/network/rpc_interfaces/primary_rpc_interface";
 
 #[test]
-fn requests_for_the_primary_are_forwarded_unless_redirections_are_configured() {
+fn requests_are_forwarded_unless_redirections_are_configured() {
     let interface = |config: Config| config.network.rpc_interfaces[0].clone();
     let plain = interface(Config::parse(&base().to_string()).unwrap());
     assert_eq!((plain.redirection, plain.forwarding_timeout), (None, None));
@@ -478,7 +478,7 @@ fn named(path: &str) -> String {
 }
 
 #[test]
-fn wrong_redirections_are_named_in_full() {
+fn invalid_redirections_are_reported_with_full_path() {
     for (direction, resolver, why) in [
         ("to_primary", json!({"target": {"role": "primary"}}), ".kind is missing"),
         (

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_have_units_of_1024() {
+    fn size_units_are_powers_of_1024() {
         let bytes = |text: &str| Size::parse(text).ok().map(|size| size.bytes);
         assert_eq!(bytes("5MB"), Some(5 << 20));
         assert_eq!(bytes("16 KB"), Some(16 << 10));

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn private_keys_are_refused_wherever_they_stand() {
+    fn private_keys_are_rejected_in_any_field() {
         let key = SigningKey::generate(Curve::P256).unwrap().to_pem().unwrap().to_string();
         let mut tx = Tx::new(State::default());
         let both = format!("{}{key}", certificate("x").to_pem());
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn members_and_users_can_prove_their_keys() {
+    fn member_and_user_certificates_need_usable_keys() {
         let mut tx = Tx::new(State::default());
         let rsa = PeerPublicKey::from_pem(&generate_rsa_pair().unwrap().0).unwrap();
         let rsa = carrier(rsa.spki_der(), "x", VALIDITY).unwrap().to_pem();
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_member_is_not_somebody_else() {
+    fn set_member_rejects_existing_cert_under_new_name() {
         let uni = certificate("uni");
         let mut state = State::default();
         let mut writes = WriteSet::default();

@@ -421,7 +421,7 @@ pub(crate) mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn the_last_units_of_a_budget_are_given_once() {
+    async fn concurrent_requests_cannot_exceed_limit_or_budget() {
         const ASKED: usize = 24;
         for most in [1, 15] {
             let started = Fixture::new().start_at(NOW).await.unwrap();
@@ -508,7 +508,7 @@ pub(crate) mod tests {
     }
 
     #[tokio::test]
-    async fn quotes_of_pods_get_the_collateral_of_their_processor() {
+    async fn missing_tdx_collateral_is_fetched_for_pod_quotes() {
         let machine = TdxMachine::new(1_800_000_000).unwrap();
         let evidence = machine.evidence(&[7; 64]).unwrap();
         let collateral = evidence.collateral.to_json();

@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_panic_ends_only_its_own_query() {
+    async fn panic_fails_only_its_own_query() {
         let queries = LedgerQueries::default();
         let counters = RequestCounters::default();
         for _ in 0..2 * MAX_READING {

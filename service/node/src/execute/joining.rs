@@ -249,7 +249,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_joining_node_learns_of_all_nodes_that_have_the_ledger() {
+    fn joining_node_learns_of_all_nodes_holding_ledger() {
         let mut state = State::default();
         let mut writes = WriteSet::default();
         let interface = json!({ "published_address": "10.0.0.5:8090" });

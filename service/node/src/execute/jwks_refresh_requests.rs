@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_issuer_is_asked_once_a_minute_for_any_number_of_tokens() {
+    fn issuer_is_fetched_at_most_once_per_minute() {
         let wanted = WantedKeys::default();
         let now = Instant::now();
         let waits: Vec<_> = (0..1000).map(|_| wanted.add("a", now)).collect();
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_request_waits_for_a_silent_issuer_for_a_limited_time() {
+    async fn wait_for_unresponsive_issuer_times_out() {
         let wanted = WantedKeys::default();
         let begun = Instant::now();
         wanted.fetched(&["a".into(), "b".into()]).await;

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn d33_releases_are_bounded_for_each_contract_and_evidence() {
+    fn d33_releases_are_rate_limited_per_contract_and_evidence() {
         let rates = Rates::new(2, 20);
         let start = Instant::now();
         let at = |caller: u8, millis: u64| rates.admit_at([caller; 32], start + Duration::from_millis(millis));

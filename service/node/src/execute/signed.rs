@@ -485,7 +485,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_from_the_future_is_refused_with_both_times() {
+    fn future_dated_request_is_rejected_with_both_times() {
         let message = refusal(NOW + 8 * 3600).unwrap();
         assert!(
         message.starts_with(
@@ -503,7 +503,7 @@ mod tests {
     }
 
     #[test]
-    fn clocks_may_differ_and_requests_may_be_signed_long_before_they_are_sent() {
+    fn small_clock_skew_and_old_signatures_are_accepted() {
         for created_at in [NOW + MAX_SECONDS_AHEAD, NOW, NOW - 365 * 86_400, 0] {
             assert_eq!(refusal(created_at), None, "{created_at}");
         }

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_has_one_key() {
+    fn encryption_key_is_generated_once_per_process() {
         let key = EncryptionKey::default();
         let one = key.pair().unwrap();
         let two = key.pair().unwrap();

@@ -45,9 +45,7 @@ pub enum KeystoreError {
          you have no such backup, set `command.type` to Recover to recover the service with the members' recovery \
          shares"
     )]
-    Sealed {
-        file: PathBuf,
-    },
+    Sealed { file: PathBuf },
     /// The sealing key is missing.
     #[error(
         "{file}: the sealing key (sealing.key) is missing. Restore the complete state directory from the same backup \
@@ -68,10 +66,7 @@ pub enum KeystoreError {
          the service with the members' recovery shares instead, keep both directories, set `command.type` to Recover \
          and restart the node"
     )]
-    OtherGuest {
-        file: PathBuf,
-        why: String,
-    },
+    OtherGuest { file: PathBuf, why: String },
     /// The CPU cannot derive a key for this guest.
     #[error(transparent)]
     Processor(#[from] evidence::EvidenceError),
@@ -88,10 +83,7 @@ pub enum KeystoreError {
     },
     /// A file was decrypted successfully, but its content is invalid.
     #[error("{file}: {why}. The file was written by a different cgs version")]
-    Content {
-        file: PathBuf,
-        why: String,
-    },
+    Content { file: PathBuf, why: String },
 }
 
 /// The service's and this node's keys and certificates.
@@ -461,7 +453,7 @@ mod tests {
     }
 
     #[test]
-    fn a_modified_or_foreign_file_is_refused_by_name() {
+    fn modified_or_foreign_sealed_file_is_rejected_by_name() {
         let directory = tempfile::tempdir().unwrap();
         let keystore = Keystore::open(Arc::new(RealDisk), directory.path().to_owned()).unwrap();
         keystore.store_identity(&identity()).unwrap();

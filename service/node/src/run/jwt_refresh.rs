@@ -452,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn an_issuer_whose_keys_are_wanted_is_due_immediately() {
+    fn requested_issuer_is_due_immediately() {
         let now = Instant::now();
         let mut plan = Plan::new(INTERVAL);
         let a = wanted("a", "1");
@@ -474,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_are_retried_with_growing_pauses() {
+    fn failures_are_retried_with_exponential_backoff() {
         let now = Instant::now();
         let mut plan = Plan::new(INTERVAL);
         plan.update(vec![wanted("a", "1")], now);
@@ -493,7 +493,7 @@ mod tests {
     }
 
     #[test]
-    fn an_issuer_that_throttles_names_the_time_of_the_next_attempt() {
+    fn retry_after_sets_next_attempt_up_to_one_day() {
         let now = Instant::now();
         let mut plan = Plan::new(INTERVAL);
         plan.update(vec![wanted("a", "1")], now);

@@ -190,7 +190,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn clients_do_not_wait_for_a_node_that_joins() {
+    async fn joining_node_closes_client_connections() {
         let listeners = [bind("127.0.0.1:0").await.unwrap(), bind("127.0.0.1:0").await.unwrap()];
         let addresses = listeners.each_ref().map(|listener| listener.local_addr().unwrap());
         let clients = async {
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_address_that_is_released_in_time_is_bound() {
+    async fn address_released_in_time_is_bound() {
         let held = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = held.local_addr().unwrap().to_string();
         let bound = tokio::spawn(async move { bind(&address).await });
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_address_that_stays_in_use_is_an_error() {
+    async fn address_that_stays_in_use_is_error() {
         let held = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = held.local_addr().unwrap().to_string();
         assert_eq!(
@@ -228,7 +228,7 @@ mod tests {
 
     /// The node must bind late, or the cluster would continue without it until its next restart.
     #[tokio::test]
-    async fn other_nodes_reach_this_one_once_no_other_program_uses_its_address() {
+    async fn node_to_node_address_is_bound_once_free() {
         let held = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = held.local_addr().unwrap();
         let example = crate::config::example("127.0.0.1:0", &["iPAddress:127.0.0.1"]);
@@ -243,7 +243,7 @@ mod tests {
     /// The test address is reserved for documentation (RFC 5737), so no machine has it. The test only binds the address
     /// and never connects to it.
     #[tokio::test]
-    async fn an_address_that_the_machine_does_not_have_is_waited_for() {
+    async fn bind_waits_for_unassigned_address() {
         let reported = Mutex::new(Vec::new());
         let report = |status: &str| reported.lock().unwrap().push(status.to_owned());
         let waiting = bind_patiently("192.0.2.1:24", report);

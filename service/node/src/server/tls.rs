@@ -302,7 +302,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_must_match_its_certificate() {
+    fn key_must_match_certificate() {
         let key = SigningKey::generate(Curve::P384).unwrap();
         let validity = issue::Validity {
             from: 1_700_000_000,
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ticket_is_valid_once() {
+    fn ticket_is_single_use() {
         let sessions = Sessions::default();
         assert!(sessions.keep(START, ticket(1), vec![7]));
         assert_eq!(take(&sessions, START, 2), None);
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn no_proof_of_a_key_outlives_its_period() {
+    fn sessions_cannot_be_resumed_after_period_ends() {
         let sessions = Sessions::default();
         let last = PERIOD - Duration::from_secs(1);
         for number in 0..3 {
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_bounded_by_number_and_by_size() {
+    fn session_store_is_bounded_by_count_and_size() {
         let sessions = Sessions::default();
         for number in 0..2 * MAX_SESSIONS {
             assert!(sessions.keep(START, ticket(number), vec![7; 100]));

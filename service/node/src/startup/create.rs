@@ -290,7 +290,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn private_keys_in_member_files_do_not_reach_the_ledger() {
+    fn private_keys_in_member_files_do_not_reach_ledger() {
         let directory = tempfile::tempdir().unwrap();
         let file = |name: &str, content: &str| {
             let file = directory.path().join(name);

@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_in_a_read_only_directory_is_replaced_in_place() {
+    fn file_in_read_only_directory_is_replaced_in_place() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("service_cert.pem");
         fs::write(&file, "the certificate before").unwrap();
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn an_output_keeps_its_link_and_devices_are_written_to() {
+    fn replace_preserves_symlinks_and_writes_to_devices() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("certificate.pem");
         let link = folder.path().join("link.pem");
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_cannot_be_written_comes_with_a_command() {
+    fn unwritable_file_error_suggests_command() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("my certificate.pem");
         let advice = || unwritten(&file, &io::Error::from(ErrorKind::PermissionDenied));

@@ -414,7 +414,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_known_nodes_are_asked_in_turn() {
+    fn known_nodes_are_tried_in_turn() {
         let targets = |others: &[&str]| Targets {
             configured: "a:1".into(),
             others: others.iter().map(|&other| other.into()).collect(),

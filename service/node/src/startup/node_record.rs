@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_host_is_named_for_what_it_is() {
+    fn subject_alt_name_type_matches_host_kind() {
         assert_eq!(name("127.0.0.1:8080").as_deref(), Some("iPAddress:127.0.0.1"));
         assert_eq!(name("[::1]:8080").as_deref(), Some("iPAddress:::1"));
         assert_eq!(name("localhost:8080").as_deref(), Some("dNSName:localhost"));

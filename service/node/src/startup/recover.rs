@@ -450,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn a_complete_recovery_is_repeated_only_on_request() {
+    fn completed_recovery_is_repeated_only_on_request() {
         let before = certificate();
         let after = certificate();
         let state = recovered(&before, &after, 1);
@@ -465,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recovery_without_a_named_service_is_not_repeated_where_others_may_live() {
+    fn recovery_without_previous_identity_is_not_repeated_in_cluster() {
         let before = certificate();
         let after = certificate();
         assert_eq!(checked(None, &recovered(&before, &after, 1), true), Ok(()));

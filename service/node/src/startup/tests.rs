@@ -213,7 +213,7 @@ pub(crate) async fn open_service(started: &Started) {
 }
 
 #[tokio::test]
-async fn a_refused_configuration_creates_no_files() {
+async fn rejected_configuration_creates_no_files() {
     let mut fixture = Fixture::new();
     let good = fixture.config.clone();
     let absent = fixture.path("absent");
@@ -248,7 +248,7 @@ async fn a_refused_configuration_creates_no_files() {
 /// The constitution file may be modified between the check and its use. This also applies to a start that continues
 /// after an interrupted start, because that creates a service too.
 #[tokio::test]
-async fn a_service_is_created_with_the_constitution_that_was_checked() {
+async fn service_is_created_with_validated_constitution() {
     let mut fixture = Fixture::new();
     let file = fixture.path("constitution.js");
     fixture.config["command"]["start"]["constitution_files"] = json!([file]);
@@ -281,7 +281,7 @@ async fn a_service_is_created_with_the_constitution_that_was_checked() {
 }
 
 #[tokio::test]
-async fn a_refused_resume_changes_nothing() {
+async fn rejected_restart_changes_nothing() {
     let mut fixture = Fixture::new();
     fixture.run().await;
     fixture.config["node_data_json_file"] = json!(fixture.path("absent"));
@@ -300,7 +300,7 @@ async fn a_refused_resume_changes_nothing() {
 /// If a service key could be reused, the owner of the disk could create a second service with different members under
 /// the same certificate.
 #[tokio::test]
-async fn a_service_key_creates_one_service_only() {
+async fn service_key_creates_only_one_service() {
     let fixture = Fixture::new();
     let founded = fixture.run().await;
     let keys = fs::read(fixture.state("identity.sealed")).unwrap();
@@ -323,7 +323,7 @@ async fn a_service_key_creates_one_service_only() {
 }
 
 #[tokio::test]
-async fn files_of_an_earlier_service_are_not_overwritten() {
+async fn previous_service_files_are_not_overwritten() {
     let fixture = Fixture::new();
     fixture.run().await;
     fixture.remove(&fixture.state("identity.sealed"));
@@ -341,7 +341,7 @@ async fn files_of_an_earlier_service_are_not_overwritten() {
 }
 
 #[tokio::test]
-async fn missing_or_outdated_sealed_files_are_refused_by_name() {
+async fn missing_or_outdated_sealed_files_are_rejected_by_name() {
     let fixture = Fixture::new();
     fixture.run().await;
     let yesterday = fs::read(fixture.state("ledger_secrets.sealed")).unwrap();
@@ -368,7 +368,7 @@ async fn missing_or_outdated_sealed_files_are_refused_by_name() {
 }
 
 #[tokio::test]
-async fn a_restarted_node_presents_its_new_certificate() {
+async fn restarted_node_presents_renewed_certificate() {
     let fixture = Fixture::new();
     let first = fixture.start().await.unwrap();
     first.replica.stop().await.unwrap();
@@ -391,7 +391,7 @@ async fn a_restarted_node_presents_its_new_certificate() {
 }
 
 #[tokio::test]
-async fn a_directory_is_used_by_one_start_at_a_time() {
+async fn state_directory_is_locked_while_node_runs() {
     let fixture = Fixture::new();
     let started = fixture.start().await.unwrap();
     let why = fixture.start().await.map(|_| ()).unwrap_err().to_string();
@@ -401,7 +401,7 @@ async fn a_directory_is_used_by_one_start_at_a_time() {
 
 /// The configuration provides only the initial node data. Afterwards, the members control it.
 #[tokio::test]
-async fn node_data_set_by_members_survive_a_restart() {
+async fn node_data_set_by_members_survives_restart() {
     let fixture = Fixture::new();
     let started = fixture.start().await.unwrap();
     let id = started.node.node_id.clone();
@@ -433,7 +433,7 @@ async fn node_data_set_by_members_survive_a_restart() {
 
 /// A node's record is public, so its node data must not contain a private key.
 #[tokio::test]
-async fn node_data_with_a_private_key_are_refused() {
+async fn node_data_with_private_key_is_rejected() {
     let mut fixture = Fixture::new();
     let file = fixture.path("data.json");
     let key = SigningKey::generate(Curve::P256).unwrap().to_pem().unwrap();

@@ -496,7 +496,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leader_is_needed_beside_one_other_voter_at_most() {
+    fn leader_is_in_every_majority_with_at_most_one_other_voter() {
         let needs = |configs: &[&[u64]]| {
             let configs = configs.iter().map(|voters| voters.iter().copied().collect());
             is_needed(&Members::new(configs.collect(), ()), 1)

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_message_is_complete_once_all_parts_arrived() {
+    async fn message_completes_once_all_parts_arrive() {
         let parts = Parts::default();
         assert_eq!(add(&parts, 1, 0, 0, b"ab"), Ok(2));
         assert_eq!(add(&parts, 1, 0, 0, b"ab"), Ok(2), "repeated");
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_one_message_of_each_latest_sender_is_kept() {
+    async fn buffers_one_message_per_recent_sender() {
         let parts = Parts::default();
         for from in 0..10 {
             assert_eq!(add(&parts, from, 0, 0, b"ab"), Ok(2));

@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_resumes_only_as_the_only_voter() {
+    fn node_resumes_only_as_sole_voter() {
         let members = |voters: &[u64], names: &[(u64, &str)]| {
             let nodes = names.iter().map(|(id, name)| {
                 (
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn the_raft_id_is_the_start_of_the_node_id() {
+    fn raft_id_is_prefix_of_node_id() {
         assert_eq!(raft_id(&format!("00000000000000ff{}", "7".repeat(48))), 255);
         assert_ne!(raft_id("n1"), raft_id("n2"));
     }

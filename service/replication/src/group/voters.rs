@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn voters_that_answer_are_preferred_and_their_number_is_odd() {
+    fn chooses_odd_number_of_voters_preferring_responsive_nodes() {
         let voter = |id, health| EligibleMember {
             id,
             is_voter: true,

@@ -305,7 +305,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_transaction_has_the_time_of_the_next_signature() {
+    fn transaction_time_comes_from_next_signature() {
         let mut index = ChunkWrites::new(5);
         let time = SigningTime::from_seconds;
         for (position, seconds) in [(1, 10), (3, 10), (4, 10), (6, 11), (9, 10)] {
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_is_the_one_in_the_signature() {
+    fn signing_time_is_read_from_cose_signature() {
         let key = SigningKey::generate(Curve::P256).unwrap();
         for (time, read) in [
             (1_700_000_000, Some(1_700_000_000)),

@@ -125,7 +125,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn packed_writes_are_the_same(written in prop::collection::vec(prop::collection::vec(0u8..3, 0..4), 0..60)) {
+        fn packing_preserves_writes(written in prop::collection::vec(prop::collection::vec(0u8..3, 0..4), 0..60)) {
             let mut writes = KeyWrites::Recorded(BTreeMap::new());
             let mut packed = writes.packed();
             for (key, position) in written.iter().zip(0..) {

@@ -72,7 +72,7 @@ fn finds_entries_views_and_signatures() {
 }
 
 #[test]
-fn skipped_views_repeat_the_next_start() {
+fn skipped_views_start_at_next_views_first_seqno() {
     let shown = |history: &HistoryIndex| {
         history
             .view_history()
@@ -85,7 +85,7 @@ fn skipped_views_repeat_the_next_start() {
 }
 
 #[test]
-fn the_prefix_before_a_snapshot_is_unavailable_at_first() {
+fn prefix_before_snapshot_is_initially_unavailable() {
     let whole = history();
     let history = from_snapshot();
     assert_eq!((history.tree().root(), history.last_seqno()), (whole.tree().root(), 4));
@@ -104,7 +104,7 @@ fn the_prefix_before_a_snapshot_is_unavailable_at_first() {
 }
 
 #[test]
-fn an_inserted_prefix_completes_the_index() {
+fn inserting_prefix_completes_index() {
     let whole = history();
     let mut history = from_snapshot();
     assert_eq!(
@@ -216,7 +216,7 @@ fn writes_are_paged_from_either_end() {
 }
 
 #[test]
-fn the_newest_writes_are_available_before_the_prefix_is_indexed() {
+fn newest_writes_are_available_before_prefix_is_indexed() {
     let mut history = from_snapshot();
     for seqno in 5..10 {
         history.append(4, 8 * seqno, [0; 32]);

@@ -335,7 +335,7 @@ mod tests {
     use crate::history_index::ChunkIndex;
 
     #[test]
-    fn the_latest_entries_are_kept_up_to_a_limit() {
+    fn entry_cache_evicts_least_recently_used() {
         let entries = |start: u64, count: usize| {
             let mut index = ChunkIndex::new(start);
             (0..count).for_each(|_| index.append(8, [0; 32]));

@@ -252,7 +252,7 @@ impl TestLedger {
 }
 
 #[test]
-fn the_prefix_is_loaded_from_index_files_alone() {
+fn prefix_loads_from_index_files_alone() {
     let ledger = TestLedger::new(4);
     ledger.write_index();
     ledger.chunk_files().iter().for_each(|file| ledger.put(file, b""));
@@ -303,7 +303,7 @@ fn modified_truncated_or_swapped_index_files_are_rebuilt() {
 /// The ledger's and the fork's index files are both authentic, with the same key and seqnos. Only the Merkle root
 /// distinguishes them.
 #[test]
-fn index_files_of_a_fork_are_rebuilt() {
+fn index_files_from_fork_are_rebuilt() {
     let mut ledger = TestLedger::new(2);
     let mut fork = ledger.fork();
     ledger.grow(2, b"b");
@@ -423,7 +423,7 @@ fn unreadable_chunk_files_are_retried() {
 }
 
 #[test]
-fn a_modified_chunk_is_reported_by_file_and_seqno() {
+fn modified_chunk_is_reported_by_file_and_seqno() {
     let ledger = TestLedger::new(3);
     let chunks = ledger.chunks();
     let file = &ledger.chunk_files()[1];
@@ -449,7 +449,7 @@ fn a_modified_chunk_is_reported_by_file_and_seqno() {
 }
 
 #[test]
-fn a_chunk_of_a_fork_is_rejected() {
+fn chunk_from_fork_is_rejected() {
     let mut ledger = TestLedger::new(2);
     let mut fork = ledger.fork();
     ledger.grow(2, b"b");
@@ -480,7 +480,7 @@ fn a_chunk_of_a_fork_is_rejected() {
 }
 
 #[test]
-fn a_missing_chunk_is_reported_unless_it_has_an_index_file() {
+fn missing_chunk_is_reported_unless_index_file_exists() {
     let ledger = TestLedger::new(3);
     ledger.write_index();
     let chunks = ledger.chunks();
@@ -535,7 +535,7 @@ fn write_errors_for_index_files_are_ignored() {
 }
 
 #[test]
-fn the_indexer_thread_finishes_and_stops() {
+fn indexer_thread_finishes_and_stops() {
     let ledger = TestLedger::new(5);
     let shared = ledger.shared(HistoryIndex::after_snapshot(
         ledger.history.view_history(),

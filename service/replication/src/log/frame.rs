@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_single_bit_anywhere_is_not_blank() {
+    fn is_blank_detects_single_set_bit() {
         let mut bytes = vec![0; 2 * 4096 + 5];
         assert!(is_blank(&bytes) && is_blank(&[]));
         for at in [0, 4095, 4096, 8191, 8192, 8196] {
@@ -267,14 +267,14 @@ mod tests {
     }
 
     #[test]
-    fn another_key_is_distinguished_from_damage() {
+    fn wrong_key_is_distinguished_from_damage() {
         let bytes = sealed(b"records");
         assert_eq!(read(&FrameKeys::new(&[8; 32]), &bytes), Err(Fault::Unauthentic));
         assert_eq!(find(&FrameKeys::new(&[8; 32]), &bytes, Chain::START), None);
     }
 
     #[test]
-    fn zeros_are_the_end() {
+    fn trailing_zeros_mark_end_of_log() {
         assert_eq!(read(&keys(), &[0; 500]), Err(Fault::End));
         assert_eq!(read(&keys(), &[]), Err(Fault::End));
         assert_eq!(
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn only_later_frames_are_found() {
+    fn find_returns_only_newer_frames() {
         let mut bytes = vec![0xee; 64];
         bytes.extend(sealed(b"records")); // number 42
         let after = |number| Chain { number, mac: [0; 32] };
@@ -295,7 +295,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_frame_reads_back(body in prop::collection::vec(any::<u8>(), 0..300), trailing in prop::collection::vec(any::<u8>(), 0..50)) {
+        fn frame_round_trips(body in prop::collection::vec(any::<u8>(), 0..300), trailing in prop::collection::vec(any::<u8>(), 0..50)) {
             let mut bytes = sealed(&body);
             prop_assert_eq!(bytes.len(), frame_len(body.len()));
             let chain = Chain { number: 42, mac: bytes[bytes.len() - 36..bytes.len() - 4].try_into().unwrap() };
@@ -309,7 +309,7 @@ mod tests {
         }
 
         #[test]
-        fn a_cut_frame_is_incomplete(body in prop::collection::vec(any::<u8>(), 0..300), keep in any::<prop::sample::Index>()) {
+        fn truncated_frame_is_incomplete(body in prop::collection::vec(any::<u8>(), 0..300), keep in any::<prop::sample::Index>()) {
             let bytes = sealed(&body);
             let keep = keep.index(bytes.len() - 1) + 1;
             prop_assert!(matches!(read(&keys(), &bytes[..keep]), Err(Fault::Incomplete(_))));

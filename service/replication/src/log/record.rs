@@ -297,7 +297,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn records_read_back(records in prop::collection::vec(record(), 0..6), padding in 0_usize..8) {
+        fn records_round_trip(records in prop::collection::vec(record(), 0..6), padding in 0_usize..8) {
             let mut body = Vec::new();
             for record in &records {
                 encode(record, &mut body).unwrap();
@@ -307,7 +307,7 @@ mod tests {
         }
 
         #[test]
-        fn entries_read_back(entries in prop::collection::vec(entry(), 0..6)) {
+        fn entries_round_trip(entries in prop::collection::vec(entry(), 0..6)) {
             let bytes = encode_entries(&entries).unwrap();
             prop_assert_eq!(decode_entries(&bytes), Some(entries));
         }
@@ -319,7 +319,7 @@ mod tests {
         }
 
         #[test]
-        fn the_size_hint_is_not_above_the_size(entry in entry()) {
+        fn size_hint_never_exceeds_encoded_size(entry in entry()) {
             let mut body = Vec::new();
             encode(&Record::Entry(entry.clone()), &mut body).unwrap();
             prop_assert!(size_hint(&entry) <= body.len());

@@ -327,7 +327,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_and_numbers_fit() {
+    fn segment_names_and_numbers_round_trip() {
         assert_eq!(
             path(Path::new("/log"), 17),
             Path::new("/log/segment-0000000000000017.log")
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn the_preamble_says_the_version() {
+    fn preamble_contains_format_version() {
         assert_eq!(preamble().len(), PREAMBLE);
         assert_eq!(version(&preamble()), Some(VERSION));
         assert_eq!(version(b"cgs raft lag\x01\0\0\0"), None);

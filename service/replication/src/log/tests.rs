@@ -88,7 +88,7 @@ fn one_append_is_one_write_and_one_sync() {
 }
 
 #[test]
-fn entries_of_one_append_share_frames_up_to_a_limit() {
+fn appended_entries_share_frames_up_to_limit() {
     let disk = SimDisk::new();
     let (mut log, _) = open(&disk, 1 << 20).unwrap();
     let before = disk.operations();
@@ -108,7 +108,7 @@ fn entries_of_one_append_share_frames_up_to_a_limit() {
 }
 
 #[test]
-fn purged_segments_are_removed_and_the_rest_opens() {
+fn log_reopens_after_purged_segments_are_removed() {
     let disk = SimDisk::new();
     let (mut log, _) = open(&disk, 1024).unwrap();
     log.set_vote(Vote::new(3, 1)).unwrap();
@@ -131,7 +131,7 @@ fn purged_segments_are_removed_and_the_rest_opens() {
 }
 
 #[test]
-fn segments_created_ahead_are_used_and_leave_no_file() {
+fn preallocated_segments_are_used_and_leave_no_temp_file() {
     let directory = tempfile::tempdir().unwrap();
     let open = || SegmentLog::open(Arc::new(RealDisk), directory.path().into(), options(4096));
     let (mut log, _) = open().unwrap();
@@ -181,7 +181,7 @@ fn truncated_entries_do_not_reappear_or_retain_segments() {
 }
 
 #[test]
-fn a_snapshot_may_be_ahead_of_the_log() {
+fn snapshot_may_be_ahead_of_log() {
     let disk = SimDisk::new();
     let (mut log, _) = open(&disk, 1024).unwrap();
     log.append_entries(vec![entry(1, 0, "zero")]).unwrap();
@@ -209,7 +209,7 @@ fn a_snapshot_may_be_ahead_of_the_log() {
 }
 
 #[test]
-fn a_failed_sync_poisons_the_log() {
+fn failed_sync_poisons_log() {
     let disk = SimDisk::new();
     let (mut log, _) = open(&disk, 1024).unwrap();
     disk.fail_sync_after(0);
@@ -250,6 +250,6 @@ fn reads_for_peers_are_limited_by_size() {
 }
 
 #[test]
-fn the_debug_output_of_log_options_omits_the_key() {
+fn log_options_debug_output_omits_key() {
     assert_eq!(format!("{:?}", options(10)), "LogOptions { segment_bytes: 10, .. }");
 }

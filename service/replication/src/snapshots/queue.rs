@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn one_snapshot_is_written_while_the_latest_request_waits() {
+    fn only_latest_request_waits_while_snapshot_is_written() {
         let queue = SnapshotQueue::new(SnapshotStatus::default());
         queue.push(job(1));
         assert_eq!(queue.wait_next().unwrap().leaf, [1; 32]);
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn an_announced_snapshot_is_pending_until_cancelled() {
+    fn announced_snapshot_is_pending_until_cancelled() {
         let queue = SnapshotQueue::new(SnapshotStatus::default());
         queue.push(job(1));
         assert!(queue.try_next().is_some());
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_queue_returns_no_requests() {
+    fn closed_queue_returns_no_requests() {
         let queue = Arc::new(SnapshotQueue::new(SnapshotStatus::default()));
         queue.push(job(1));
         let waiting = std::thread::spawn({
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn closing_the_queue_cancels_announcements() {
+    fn closing_queue_cancels_announcements() {
         let queue = SnapshotQueue::new(SnapshotStatus::default());
         queue.push(job(1));
         assert!(queue.try_next().is_some());

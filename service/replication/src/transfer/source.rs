@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_lost_message_costs_seconds_though_other_nodes_are_gone() {
+    async fn lost_message_is_retried_quickly_when_other_nodes_are_down() {
         let nodes = ["here", "gone", "gone too"].map(str::to_owned).to_vec();
         let mut source = FileSource::new(Arc::new(Lossy::default()), nodes);
         let began = Instant::now();

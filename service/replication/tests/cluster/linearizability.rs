@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn stale_reads_and_lost_writes_are_found() {
+    fn stale_reads_and_lost_writes_are_detected() {
         assert!(!is_good(&[(Write(1), 1, 2), (Read(None), 3, 4)]), "a lost write");
         assert!(
             !is_good(&[(Write(1), 1, 2), (Write(2), 3, 4), (Read(Some(1)), 5, 6)]),
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_is_swapped_once() {
+    fn only_one_swap_of_same_value_succeeds() {
         let swaps = [
             (Swap(None, 1), 1, 10),
             (Swap(Some(1), 2), 2, 9),
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_history_is_checked_quickly() {
+    fn long_history_is_checked_quickly() {
         let mut operations = Vec::new();
         for number in 0..80 {
             let at = number * 10 + 1;

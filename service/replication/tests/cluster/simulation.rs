@@ -253,7 +253,7 @@ async fn submit_late_batches(cluster: Cluster) {
 /// A restarted learner's disk may predate its promotion to voter, and so may lack entries that it has since
 /// acknowledged.
 #[tokio::test(start_paused = true)]
-async fn a_node_without_a_vote_that_has_started_again_asks_the_others_first() {
+async fn restarted_learner_queries_peers_first() {
     let mut random = Rng::with_seed(0);
     let network = Network::new(random.fork());
     let cluster = Cluster::bootstrap(&KEYS, &mut random, network).await.unwrap();
@@ -283,7 +283,7 @@ async fn a_node_without_a_vote_that_has_started_again_asks_the_others_first() {
 /// Removed nodes receive no further ledger secrets, and stop without them. A group that still needed their votes would
 /// be permanently unavailable.
 #[tokio::test(start_paused = true)]
-async fn a_group_restarts_while_most_of_its_voters_are_being_removed() {
+async fn group_restarts_while_most_voters_are_being_removed() {
     let mut leading = None;
     for seed in 0..8 {
         let leads = restart_while_removing_most(seed).await.unwrap();
@@ -342,7 +342,7 @@ async fn voter_with_copy() -> (Cluster, u64, u64) {
 /// If the voter resumed from its older disk, acknowledged transactions would be lost and the learner would have to
 /// stop.
 #[tokio::test(start_paused = true)]
-async fn a_voter_on_an_older_disk_does_not_go_on_beside_a_copy_that_has_more() {
+async fn rolled_back_voter_does_not_resume_while_learner_is_ahead() {
     let (cluster, first, copy) = voter_with_copy().await;
     let earlier = cluster.copy_disk(first);
     cluster.accepts().await.unwrap();
@@ -365,7 +365,7 @@ async fn a_voter_on_an_older_disk_does_not_go_on_beside_a_copy_that_has_more() {
 
 /// The learner restarted together with the voter, and learns from the voter that it has lost no entries.
 #[tokio::test(start_paused = true)]
-async fn a_copy_that_takes_over_records_no_restart_of_its_own() {
+async fn learner_that_takes_over_records_no_extra_restart() {
     let (cluster, first, copy) = voter_with_copy().await;
     // The learner resumes from its disk on its own, so it cannot know whether the disk was rolled back.
     let mut disks = cluster.end_processes(&[first, copy], None).await.unwrap();

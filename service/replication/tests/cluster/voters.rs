@@ -58,7 +58,7 @@ async fn start(seed: u64) -> (Cluster, u64, Vec<u64>) {
 /// The caller that chooses the voters may do so while the removal is in flight, or based on the state from before the
 /// removal.
 #[tokio::test(start_paused = true)]
-async fn nodes_that_a_new_ledger_secret_leaves_out_get_no_vote() {
+async fn nodes_excluded_from_rekey_do_not_become_voters() {
     let steps = [0, 1, 2, 3, 4, 6, 8, 12];
     check(&steps, Failpoint::VotersNotLocked, name_voters_during_a_removal).await;
 }
@@ -86,7 +86,7 @@ async fn name_voters_during_a_removal(steps: u64) -> Result<(), String> {
 
 /// The reachable nodes form a majority only if the removed node is counted.
 #[tokio::test(start_paused = true)]
-async fn a_new_ledger_secret_for_fewer_nodes_waits_for_none_that_is_down() {
+async fn rekey_after_removal_does_not_wait_for_down_nodes() {
     let seeds = [0, 1, 2, 3];
     check(&seeds, Failpoint::RemainingVotesKept, remove_while_others_are_down).await;
 }
@@ -106,7 +106,7 @@ async fn remove_while_others_are_down(seed: u64) -> Result<(), String> {
 /// The successor asks the outgoing leader whether any entries were lost, while that leader is already silent towards
 /// the other nodes.
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_hands_over_right_after_a_start_leaves_no_doubts() {
+async fn handover_right_after_restart_records_no_second_restart() {
     let delays = [0, 20, 60, 120];
     check(&delays, Failpoint::SuccessorNotTold, hand_over_after_a_start).await;
 }

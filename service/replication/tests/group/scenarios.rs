@@ -14,7 +14,7 @@ use crate::{
 };
 
 #[tokio::test(start_paused = true)]
-async fn another_node_leads_within_seconds_after_the_leader_is_lost() {
+async fn new_leader_is_elected_within_seconds_of_leader_loss() {
     let service = Service::create(&["a", "b", "c"], Rng::with_seed(1)).await;
     let first = service.node("a");
     let written = put(&first, "before").await.unwrap();
@@ -45,7 +45,7 @@ async fn another_node_leads_within_seconds_after_the_leader_is_lost() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_whose_process_ended_is_replaced_within_about_a_second() {
+async fn exited_leader_is_replaced_within_about_one_second() {
     for seed in 0..20 {
         let service = Service::create(&["a", "b", "c"], Rng::with_seed(seed)).await;
         sleep(Duration::from_millis(3_000 + 17 * seed)).await;
@@ -62,7 +62,7 @@ async fn a_leader_whose_process_ended_is_replaced_within_about_a_second() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nodes_notice_whom_they_do_not_hear() {
+async fn status_reports_unreachable_leader_and_members() {
     let service = Service::create(&["a", "b", "c"], Rng::with_seed(1)).await;
     let hears_leader = || ["a", "b", "c"].map(|name| service.node(name).group().hears_leader);
     sleep(Duration::from_secs(5)).await;
@@ -89,7 +89,7 @@ async fn nodes_notice_whom_they_do_not_hear() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_returning_follower_deposes_nobody() {
+async fn returning_follower_does_not_depose_leader() {
     let service = Service::create(&["a", "b", "c"], Rng::with_seed(1)).await;
     let leader = service.node("a");
     let term = leader.group().term;
@@ -102,7 +102,7 @@ async fn a_returning_follower_deposes_nobody() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_large_transaction_passes_a_slow_link_in_the_same_term() {
+async fn large_transaction_on_slow_link_commits_in_same_term() {
     let service = Service::create(&["a", "b", "c"], Rng::with_seed(1)).await;
     let leader = service.node("a");
     let term = leader.group().term;
@@ -124,7 +124,7 @@ async fn a_large_transaction_passes_a_slow_link_in_the_same_term() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_hands_over_before_it_is_removed() {
+async fn leader_must_hand_over_before_removal() {
     let service = Service::create(&["a", "b", "c"], Rng::with_seed(1)).await;
     let first = service.node("a");
     assert_eq!(first.remove_members(&names(&["a"])).await, Err(GroupError::IsLeader));
@@ -144,7 +144,7 @@ async fn a_leader_hands_over_before_it_is_removed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nodes_hand_over_to_and_fro() {
+async fn leadership_can_be_handed_back_and_forth() {
     for delay in (1..=15).step_by(sample_step(7)) {
         let service = Service::create(&["a", "b", "c"], Rng::with_seed(delay)).await;
         service.board.lock().delay = delay;
@@ -163,7 +163,7 @@ async fn nodes_hand_over_to_and_fro() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_is_no_voter_any_more_is_replaced() {
+async fn demoted_leader_is_replaced() {
     let service = Service::create(&["a", "b", "c"], Rng::with_seed(1)).await;
     let first = service.node("a");
     first.set_voters(&names(&["b"])).await.unwrap();
@@ -174,7 +174,7 @@ async fn a_leader_that_is_no_voter_any_more_is_replaced() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_later_leader_completes_a_change_of_the_voters() {
+async fn next_leader_completes_interrupted_voter_change() {
     let service = Service::create(&["a", "b", "c"], Rng::with_seed(1)).await;
     let first = service.node("a");
     service.join("d", &first).await;
@@ -207,7 +207,7 @@ async fn a_later_leader_completes_a_change_of_the_voters() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_of_the_voters_that_a_later_leader_discards_ends_with_the_term() {
+async fn voter_change_discarded_by_next_leader_fails_when_term_ends() {
     let service = Service::create(&["a", "b", "c"], Rng::with_seed(1)).await;
     let first = service.node("a");
     service.board.isolate("a");

@@ -155,7 +155,7 @@ fn an_io_error_at_any_read_is_recoverable() {
 /// The Raft log is purged after the response has been sent, so an error during the purge must be detected without any
 /// further requests.
 #[test]
-fn an_idle_process_stops_after_a_disk_error() {
+fn idle_process_stops_after_disk_error() {
     let scenario = &SCENARIOS[0];
     let is_removal = |(what, path): &&(&str, std::path::PathBuf)| {
         *what == "remove" && path.ends_with("segment-0000000000000001.log")

@@ -169,7 +169,7 @@ fn submit(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn requests_over_the_queue_limit_fail_immediately_and_the_others_commit() {
+async fn requests_over_queue_limit_fail_immediately_and_others_commit() {
     const MAX_WAITING: usize = PENDING.slots;
     const WRITERS: usize = MAX_WAITING + 2000;
     let (gate, replica, first) = stalled().await;

@@ -19,7 +19,7 @@ fn small_write(replica: &Replica, key: &str) -> PendingTransaction {
 }
 
 #[tokio::test]
-async fn a_slot_lasts_for_the_requested_time() {
+async fn slot_lasts_for_requested_time() {
     let replica = service().await;
     // Request a longer slot than the production default.
     let slot = replica.exclusive_slot(Duration::from_secs(30)).await.unwrap();
@@ -40,7 +40,7 @@ async fn a_slot_lasts_for_the_requested_time() {
 }
 
 #[tokio::test]
-async fn an_expired_slot_is_released() {
+async fn expired_slot_is_released() {
     let replica = service().await;
     let slot = replica.exclusive_slot(Duration::from_millis(50)).await.unwrap();
     let late = small_write(&replica, "a");

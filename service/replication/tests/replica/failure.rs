@@ -69,7 +69,7 @@ async fn pending_requests_fail_when_the_disk_fails() {
 
 /// The reported reason must not depend on thread scheduling.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failed_start_reports_the_write_error() {
+async fn failed_startup_reports_write_error() {
     for operations in (0..40).cycle().take(160) {
         let disk = SimDisk::new();
         disk.create_dir(Path::new("/node")).unwrap();
@@ -85,7 +85,7 @@ async fn a_failed_start_reports_the_write_error() {
 }
 
 #[tokio::test]
-async fn the_size_limit_applies_in_an_exclusive_slot() {
+async fn size_limit_applies_in_exclusive_slot() {
     let (_disk, replica) = service().await;
     let large = |state| {
         let mut tx = Tx::new(state);

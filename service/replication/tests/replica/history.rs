@@ -90,7 +90,7 @@ fn check(replica: &Replica, keys: &Keys, written: &[TxId]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn d22_pages_and_receipts_of_a_long_history() {
+async fn d22_long_history_supports_paging_and_receipts() {
     let disk = SimDisk::new();
     let mut keys = Keys::new();
     disk.create_dir(Path::new("/node")).unwrap();
@@ -125,7 +125,7 @@ async fn d22_pages_and_receipts_of_a_long_history() {
 }
 
 #[tokio::test]
-async fn a_damaged_chunk_is_reported_until_it_is_whole_again() {
+async fn damaged_chunk_is_reported_until_repaired() {
     let directory = tempfile::tempdir().unwrap();
     let mut keys = Keys::new();
     let replica = keys
@@ -158,7 +158,7 @@ async fn a_damaged_chunk_is_reported_until_it_is_whole_again() {
 
 /// A page of large values is cut short, regardless of the requested limit.
 #[tokio::test]
-async fn a_page_has_bounded_memory() {
+async fn page_memory_is_bounded() {
     let disk = SimDisk::new();
     let mut keys = Keys::new();
     disk.create_dir(Path::new("/node")).unwrap();

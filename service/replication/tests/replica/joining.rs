@@ -229,7 +229,7 @@ fn damage(disk: &SimDisk, file: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_joining_node_starts_from_the_files_of_another_one() {
+async fn joining_node_starts_from_fetched_files() {
     let service = Service::start().await;
     let disk = new_disk();
     let progress = service.fetch(&disk, &[1]).await.unwrap();
@@ -271,7 +271,7 @@ async fn a_joining_node_starts_from_the_files_of_another_one() {
 /// The leader has purged the log entries for its complete chunks, so it sends a Raft snapshot that points to its last
 /// chunk.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_without_files_gets_them_once_it_is_a_member() {
+async fn node_without_files_fetches_them_after_joining() {
     let service = Service::start().await;
     let disk = new_disk();
     let joined = service.join(2, service.open(&disk).unwrap(), None).await;
@@ -280,7 +280,7 @@ async fn a_node_without_files_gets_them_once_it_is_a_member() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_interrupted_transfer_continues() {
+async fn interrupted_transfer_resumes() {
     let service = Service::start().await;
     let disk = new_disk();
     let total = files(&service.disk, LEDGER).len();
@@ -299,7 +299,7 @@ async fn an_interrupted_transfer_continues() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_modified_chunk_file_is_found_before_the_node_starts() {
+async fn modified_chunk_file_is_detected_before_startup() {
     let service = Service::start().await;
     let name = files(&service.disk, LEDGER).into_keys().next().unwrap();
     let disk = new_disk();
@@ -315,7 +315,7 @@ async fn a_modified_chunk_file_is_found_before_the_node_starts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_late_node_never_applies_a_modified_chunk_file() {
+async fn lagging_node_never_applies_modified_chunk_file() {
     let service = Service::start().await;
     let name_of_chunk = files(&service.disk, LEDGER).into_keys().next().unwrap();
     let original = files(&service.disk, LEDGER);
@@ -350,7 +350,7 @@ async fn a_late_node_never_applies_a_modified_chunk_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_late_node_gets_a_modified_chunk_file_from_another_one() {
+async fn lagging_node_refetches_modified_chunk_from_another_node() {
     let service = Service::start().await;
     let second = service.join(2, service.open(&new_disk()).unwrap(), None).await;
     // Write more, so that the membership at the end of the last chunk includes the second node.
@@ -366,7 +366,7 @@ async fn a_late_node_gets_a_modified_chunk_file_from_another_one() {
 /// A deposed leader has signed transactions that were never committed, and another node's host serves them as a chunk.
 /// The transactions are authentic, but their Merkle root differs from the current leader's.
 #[tokio::test(flavor = "multi_thread")]
-async fn transactions_that_were_not_committed_stop_a_joining_node() {
+async fn uncommitted_transactions_in_chunk_stop_joining_node() {
     // Disable snapshots, because their evidence transactions would interleave with the test's transactions.
     let service = Service::start_with(None).await;
     let ending = |replica: &Replica, key| write(replica.committed().state.clone(), key, b"value").with_chunk_after();
@@ -420,7 +420,7 @@ async fn transactions_that_were_not_committed_stop_a_joining_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_ledger_of_another_service_is_refused() {
+async fn ledger_from_another_service_is_rejected() {
     let service = Service::start().await;
     let other = Keys::new();
     let disk = new_disk();
@@ -436,7 +436,7 @@ async fn the_ledger_of_another_service_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn directories_of_an_earlier_node_are_refused() {
+async fn directories_of_previous_node_are_rejected() {
     let service = Service::start().await;
     let disk = new_disk();
     service.fetch(&disk, &[1]).await.unwrap();
@@ -485,7 +485,7 @@ async fn record(service: &Service, number: u64, json: &str) {
 
 /// The first node runs the next cgs version, and the other nodes run the current version.
 #[tokio::test]
-async fn a_new_format_waits_for_the_last_node_of_an_old_release() {
+async fn new_format_waits_until_last_old_node_is_retired() {
     failpoints::enable(Failpoint::NextRelease);
     let service = Service::start_with(None).await;
     failpoints::enable(None);
@@ -531,7 +531,7 @@ async fn rekey(service: &Service, node: &str, key: &str) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_trusted_node_follows_rekeys() {
+async fn trusted_node_follows_rekeys() {
     let service = Service::start().await;
     let given = service.secrets();
     let (public, private) = wrap::generate_rsa_pair().unwrap();

@@ -87,7 +87,7 @@ async fn batch(
 }
 
 #[tokio::test]
-async fn a_rekey_takes_effect_within_a_batch() {
+async fn rekey_takes_effect_within_batch() {
     let disk = new_disk();
     let mut keys = Keys::new();
     let replica = start(&mut keys, &disk).await;
@@ -142,7 +142,7 @@ async fn a_rekey_takes_effect_within_a_batch() {
 
 /// Mirrors disaster recovery, where only the latest secret is available.
 #[tokio::test]
-async fn the_latest_secret_decrypts_every_private_entry() {
+async fn latest_secret_decrypts_every_private_entry() {
     let mut disk = new_disk();
     let mut keys = Keys::new();
     let mut written = Vec::new();
@@ -217,7 +217,7 @@ async fn history_is_read_across_rekeys() {
 
 /// If two rekeys are based on the same state, only one is ordered, even if both use the same secret.
 #[tokio::test]
-async fn a_conflicting_rekey_has_no_effect() {
+async fn conflicting_rekey_has_no_effect() {
     let disk = new_disk();
     let mut keys = Keys::new();
     let replica = start(&mut keys, &disk).await;
@@ -250,7 +250,7 @@ async fn a_conflicting_rekey_has_no_effect() {
 
 /// The sequencer must never order an entry that a restarted node could not read.
 #[tokio::test]
-async fn an_invalid_rekey_record_is_rejected() {
+async fn invalid_rekey_record_is_rejected() {
     let disk = new_disk();
     let mut keys = Keys::new();
     let replica = start(&mut keys, &disk).await;
@@ -296,7 +296,7 @@ async fn an_invalid_rekey_record_is_rejected() {
 
 /// Injects crashes before, during and after the batch that contains the rekey.
 #[tokio::test]
-async fn a_prepared_secret_counts_only_if_its_rekey_is_durable() {
+async fn prepared_secret_is_used_only_if_its_rekey_is_durable() {
     let mut came_about = 0;
     let mut did_not = 0;
     for (operations, ending) in (0..12).flat_map(|operations| (0..5).map(move |ending| (operations, ending))) {
@@ -399,7 +399,7 @@ fn copy_all(from: &Path, to: &Path) {
 
 /// Simulates the host rolling back the ledger secrets. The error reports the seqno of the missing secret.
 #[tokio::test]
-async fn ledger_secrets_of_another_backup_are_rejected() {
+async fn ledger_secrets_from_another_backup_are_rejected() {
     let disk = new_disk();
     let mut keys = Keys::new();
     let replica = start(&mut keys, &disk).await;

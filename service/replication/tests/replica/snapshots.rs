@@ -64,7 +64,7 @@ fn open_error(keys: &Keys, disk: &SimDisk) -> String {
 }
 
 #[tokio::test]
-async fn a_start_continues_from_the_newest_snapshot() {
+async fn startup_uses_newest_snapshot() {
     let (disk, mut keys) = new();
     let replica = start(&mut keys, &disk).await;
     let first = snapshot(&replica, "first").await;
@@ -102,7 +102,7 @@ async fn a_start_continues_from_the_newest_snapshot() {
 }
 
 #[tokio::test]
-async fn a_start_continues_from_a_snapshot_with_either_receipt() {
+async fn startup_accepts_snapshot_with_json_or_cose_receipt() {
     let (disk, mut keys) = new();
     for (key, cose_receipts) in [("json", false), ("cose", true)] {
         keys.cose_receipts = cose_receipts;
@@ -116,7 +116,7 @@ async fn a_start_continues_from_a_snapshot_with_either_receipt() {
 }
 
 #[tokio::test]
-async fn old_snapshots_are_removed_if_their_number_is_limited() {
+async fn old_snapshots_are_removed_beyond_max_files() {
     let (disk, mut keys) = new();
     let replica = start(&mut keys, &disk).await;
     for key in ["a", "b", "c", "d"] {
@@ -142,7 +142,7 @@ async fn old_snapshots_are_removed_if_their_number_is_limited() {
 }
 
 #[tokio::test]
-async fn a_modified_snapshot_is_rejected_by_name_and_can_be_removed() {
+async fn modified_snapshot_is_reported_and_can_be_removed() {
     let (disk, mut keys) = new();
     let replica = start(&mut keys, &disk).await;
     let at = snapshot(&replica, "a").await;
@@ -178,7 +178,7 @@ async fn d34_snapshots_are_written_automatically() {
 
 /// The host truncates the ledger but leaves the snapshot, which reveals the rollback.
 #[tokio::test]
-async fn a_newer_snapshot_reveals_a_ledger_rollback() {
+async fn newer_snapshot_reveals_ledger_rollback() {
     let (disk, mut keys) = new();
     let replica = start(&mut keys, &disk).await;
     let yesterday = disk.copy();
@@ -237,7 +237,7 @@ async fn go_on(keys: &mut Keys, disk: &SimDisk, value: &str, times: usize) {
 /// A clone of the node diverges, and its snapshot is placed in the original's directory. The clone is either a disk
 /// copy with its own ledger secret (`same_secret` is false) or a memory copy that shares the original's secret.
 #[tokio::test]
-async fn a_snapshot_of_a_fork_is_rejected_by_name() {
+async fn snapshot_from_fork_is_rejected_with_file_name() {
     for (same_secret, times) in [(false, 1), (true, 1), (true, 2)] {
         let (disk, mut keys) = new();
         start(&mut keys, &disk).await.stop().await.unwrap();
@@ -270,7 +270,7 @@ async fn a_snapshot_of_a_fork_is_rejected_by_name() {
 }
 
 #[tokio::test]
-async fn the_state_does_not_depend_on_the_snapshot_used() {
+async fn state_does_not_depend_on_snapshot_used() {
     let (disk, mut keys) = new();
     let replica = start(&mut keys, &disk).await;
     let first = snapshot(&replica, "first").await;
@@ -304,7 +304,7 @@ async fn the_state_does_not_depend_on_the_snapshot_used() {
 
 /// The rekey precedes the snapshot, so only the rekey record in the snapshot's state identifies the right secret.
 #[tokio::test]
-async fn a_snapshot_after_a_rekey_opens_with_the_prepared_secret_only() {
+async fn snapshot_after_rekey_opens_only_with_prepared_secret() {
     let (disk, mut keys) = new();
     let replica = start(&mut keys, &disk).await;
     let rekeyed = replica.submit(keys.rekey(&replica)).await.unwrap();
@@ -454,7 +454,7 @@ async fn disk_errors_while_writing_a_snapshot_do_not_stop_the_node() {
 
 /// Injects a power loss at every operation of a snapshot, and repeats this with each of the snapshot's syncs omitted.
 #[tokio::test]
-async fn a_crash_while_writing_a_snapshot_never_corrupts_a_restart() {
+async fn crash_while_writing_snapshot_never_corrupts_restart() {
     let steps = steps().await;
     for omitted in [None, Some("content of a snapshot"), Some("name of a snapshot")] {
         let mut refused = 0;
@@ -501,7 +501,7 @@ async fn a_crash_while_writing_a_snapshot_never_corrupts_a_restart() {
 }
 
 #[tokio::test]
-async fn an_incomplete_snapshot_with_a_final_name_is_rejected() {
+async fn incomplete_snapshot_with_final_name_is_rejected() {
     let mut refused = 0;
     let mut whole = 0;
     for (at, step) in steps().await {

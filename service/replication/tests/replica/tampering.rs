@@ -128,7 +128,7 @@ fn restore(image: &Image) {
 /// Without the Raft log, the ledger looks complete up to the last chunk, but later acknowledged transactions are
 /// missing.
 #[tokio::test]
-async fn a_missing_raft_log_is_rejected() {
+async fn missing_raft_log_is_rejected() {
     let mut ledger = TestLedger::new();
     ledger.run(30).await;
     assert!(ledger.complete_chunks().len() > 1);
@@ -178,7 +178,7 @@ async fn complete_chunks_are_purged_from_the_raft_log() {
 /// the chunk files contain the acknowledged transactions. Opening changes no files, so the original byte can be
 /// restored.
 #[tokio::test]
-async fn a_modified_last_frame_is_rejected_without_changes() {
+async fn modified_last_frame_is_rejected_without_changes() {
     let mut ledger = TestLedger::new();
     let written = ledger.run(3).await;
     let segments = image(&ledger.path("ledger.state/log")).into_keys();
@@ -203,7 +203,7 @@ async fn a_modified_last_frame_is_rejected_without_changes() {
 
 /// An older Raft log combined with newer chunk files must be rejected, because the log is missing later transactions.
 #[tokio::test]
-async fn a_rollback_of_the_raft_log_alone_is_rejected() {
+async fn rollback_of_raft_log_alone_is_rejected() {
     let mut ledger = TestLedger::new();
     ledger.run(10).await;
     let yesterday = image(&ledger.path("ledger.state/log"));
@@ -299,7 +299,7 @@ fn ledger_files(disk: &SimDisk) -> Vec<(String, Vec<u8>)> {
 }
 
 #[tokio::test]
-async fn the_open_chunk_is_rebuilt_only_by_a_start() {
+async fn open_chunk_is_rebuilt_only_on_start() {
     let mut ledger = TestLedger::new();
     let written = ledger.run(30).await;
     fs::remove_file(ledger.open_chunk()).unwrap();
@@ -320,7 +320,7 @@ async fn the_open_chunk_is_rebuilt_only_by_a_start() {
 
 /// Both entries are authentic and have the same length, so only the Merkle tree can tell that they were swapped.
 #[tokio::test]
-async fn a_swapped_entry_is_detected_at_runtime() {
+async fn swapped_entry_is_detected_at_runtime() {
     let mut ledger = TestLedger::new();
     let directory = ledger.root.path().to_str().unwrap().to_owned();
     let replica = ledger
@@ -391,7 +391,7 @@ async fn existing_directories_become_durable() {
 /// The first process is killed, and the second loses power after storing its first ledger secret. The Raft log must
 /// exist by then, because a ledger that has secrets never starts without its log.
 #[tokio::test]
-async fn a_raft_log_is_durable_before_the_first_secret() {
+async fn raft_log_is_durable_before_first_secret() {
     for operations in 0..30 {
         let disk = SimDisk::new();
         let mut keys = Keys::new();

@@ -77,7 +77,7 @@ mod tests {
     use crate::host::confine::*;
 
     #[test]
-    fn cpu_time_counts_and_sleep_does_not() {
+    fn cpu_deadline_counts_cpu_time_but_not_sleep() {
         let deadline = CpuDeadline::after(Duration::from_secs(3600));
         thread::sleep(Duration::from_millis(5));
         assert!(!deadline.is_over());

@@ -42,14 +42,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_generator_matches_its_reference_sequence() {
+    fn random_generator_matches_reference_sequence() {
         let mut random = Random([1, 2, 3, 4]);
         let steps: Vec<u64> = (0..4).map(|_| random.step()).collect();
         assert_eq!(steps, [11520, 0, 1_509_978_240, 1_215_971_899_390_074_240]);
     }
 
     #[test]
-    fn numbers_are_in_range_for_a_zero_seed() {
+    fn random_numbers_are_in_range_for_zero_seed() {
         let mut random = Random::new([0; 32]);
         let numbers: Vec<f64> = (0..1000).map(|_| random.next()).collect();
         assert!(numbers.iter().all(|n| (0.0..1.0).contains(n)));

@@ -294,7 +294,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_that_came_with_the_call_count_once_they_are_read() {
+    fn prefetched_responses_count_only_when_read() {
         let mut tables = Tables::new(Context::ReadOnly, None);
         let table = "public:ccf.gov.x";
         let answer = |key: &[u8]| {

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tcb_versions_are_parsed_by_processor_family() {
+    fn tcb_versions_are_parsed_by_cpu_family() {
         let milan = TcbPolicy::of("00a00f11", "D315000000000804").unwrap();
         let expected = TcbPolicy {
             boot_loader: 4,
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_families_and_malformed_digits_are_refused() {
+    fn unknown_cpu_families_and_malformed_hex_are_rejected() {
         let refusal = |cpuid, version| TcbPolicy::of(cpuid, version).unwrap_err();
         let ends = "is of family 17; known are 19 (Milan, Genoa) and 1a (Turin)";
         assert_eq!(

@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn cpu_time_of_a_busy_process_grows() {
+    fn cpu_time_of_busy_process_grows() {
         let clock = CpuClock::of(std::process::id());
         let before = clock.used().unwrap();
         while clock.used().unwrap() < before + TICK * 3 {
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_is_gone_has_no_cpu_time() {
+    fn reaped_process_has_no_cpu_time() {
         let mut process = Command::new("sleep").arg("60").spawn().unwrap();
         let clock = CpuClock::of(process.id());
         assert!(clock.used().is_some());

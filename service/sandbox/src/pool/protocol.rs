@@ -327,7 +327,7 @@ mod tests {
 
     /// A constitution's source is around 100 kB, so the script host caches it instead of receiving it with every call.
     #[test]
-    fn a_call_does_not_repeat_the_text_of_its_module() {
+    fn call_message_omits_module_source() {
         let mut to = Vec::new();
         let mut module = call(Context::ReadOnly);
         module.module_text = "x".repeat(1000).into();
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_call_about_a_proposal_comes_with_answers() {
+    fn next_call_on_same_proposal_includes_prefetched_responses() {
         let mut last = LastQuestions::default();
         let mut answered = |seed: u8, messages: &[FromHost]| {
             let mut from = Vec::new();
@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_and_writes_without_permission_are_violations() {
+    fn unauthorised_reads_and_writes_are_violations() {
         for (context, message, expected) in [
             (
                 Context::ReadOnly,

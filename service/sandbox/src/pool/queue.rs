@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_caller_gets_one_permit_at_a_time() {
+    fn caller_holds_one_permit_at_a_time() {
         let queue = queue(2, 10, Duration::ZERO);
         let _a = queue.acquire("a").unwrap();
         assert!(matches!(queue.acquire("a"), Err(ScriptError::Busy { .. })));
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_timed_out_request_is_removed() {
+    fn timed_out_request_is_dequeued() {
         let queue = queue(1, 10, Duration::from_millis(5));
         let a = queue.acquire("a").unwrap();
         assert!(queue.acquire("b").is_err());
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_queue_fails_immediately() {
+    fn full_queue_fails_immediately() {
         let queue = queue(1, 0, Duration::from_secs(60));
         assert_eq!(queue.acquire("a").err(), Some(ScriptError::Busy { limit: 0 }));
     }

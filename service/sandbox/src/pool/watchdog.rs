@@ -311,7 +311,7 @@ mod tests {
     use crate::pool::watchdog::*;
 
     #[test]
-    fn a_short_limit_is_kept_while_a_longer_one_runs() {
+    fn short_limit_is_enforced_while_longer_limit_is_pending() {
         let watchdog = Watchdog::start().unwrap();
         let shared = watchdog.shared();
         let [patient, hasty] =

@@ -33,7 +33,7 @@ fn run_with_ample_time(pool: &Pool, call: &Call) -> Result<sandbox::ScriptOutcom
 }
 
 #[test]
-fn endless_scripts_hit_the_time_limit() {
+fn endless_scripts_hit_time_limit() {
     for text in [
         "while (true) {}",
         "for (;;) { try { (() => { for (;;); })() } catch {} finally { continue } }",
@@ -70,7 +70,7 @@ fn memory_is_limited() {
 }
 
 #[test]
-fn deep_recursion_is_an_exception() {
+fn deep_recursion_throws_exception() {
     let pool = pool();
     for text in [
         "const f = () => f() + 1; return f()",
@@ -107,7 +107,7 @@ fn results_reads_and_writes_are_limited() {
 }
 
 #[test]
-fn d41_scripts_of_one_request_share_a_budget() {
+fn d41_scripts_of_one_request_share_budget() {
     let pool = pool();
     let mut budget = Budget::new(Duration::from_millis(300));
     let result = pool.run("m", &body("for (;;);"), &mut Memory::default(), &mut budget);
@@ -120,7 +120,7 @@ fn d41_scripts_of_one_request_share_a_budget() {
 }
 
 #[test]
-fn fifty_abusive_calls_of_one_member_do_not_delay_another() {
+fn abusive_calls_of_one_member_do_not_delay_another() {
     let pool = pool();
     thread::scope(|scope| {
         let abusive: Vec<_> = (0..50)
@@ -173,7 +173,7 @@ impl Tables for BlockingTables {
 }
 
 #[test]
-fn a_full_queue_refuses_scripts() {
+fn full_queue_rejects_scripts() {
     let mut options = options();
     (options.size, options.max_queued, options.queue_timeout) = (1, 1, Duration::from_millis(50));
     let pool = Pool::new(options).unwrap();
@@ -210,7 +210,7 @@ fn a_full_queue_refuses_scripts() {
 }
 
 #[test]
-fn a_program_that_is_not_a_script_host_is_refused() {
+fn pool_rejects_program_that_is_not_script_host() {
     for (program, text) in [
         ("/nonexistent", "failed to start"),
         ("/bin/true", "did not start as a script host"),
@@ -223,7 +223,7 @@ fn a_program_that_is_not_a_script_host_is_refused() {
 
 /// Starts a script host in the same way as the service, and reads its limits from `/proc`.
 #[test]
-fn a_host_has_no_privileges_and_low_limits() {
+fn host_has_no_privileges_and_low_limits() {
     let mut host = std::process::Command::new(env!("CARGO_BIN_EXE_script-host"))
         .stdin(std::process::Stdio::piped())
         .stdout(std::process::Stdio::piped())
@@ -270,7 +270,7 @@ fn hosts_are_killed_with_their_pool() {
 }
 
 #[test]
-fn ballots_do_not_displace_the_host_of_the_constitution() {
+fn ballots_do_not_evict_constitution_host() {
     let pool = pool();
     let value = |script: &Call| run_with_ample_time(&pool, script).unwrap().value;
     let comment = "x".repeat(100_000);
@@ -287,7 +287,7 @@ fn ballots_do_not_displace_the_host_of_the_constitution() {
 /// In production, log rotation may send SIGHUP to all of a service's processes. This test uses SIGTERM instead, because
 /// a process started with `nohup` ignores SIGHUP.
 #[test]
-fn idle_hosts_that_were_killed_are_replaced() {
+fn killed_idle_hosts_are_replaced() {
     let pool = pool();
     run_with_ample_time(&pool, &body("return 1")).unwrap();
     let host = own_host();
@@ -314,7 +314,7 @@ fn thread_id() -> String {
 }
 
 #[test]
-fn signals_from_outside_are_not_the_scripts_fault() {
+fn external_signals_are_not_script_failures() {
     // Omit the signals that a shell running in the background ignores.
     for (signal, is_scripts_fault) in [("KILL", false), ("TERM", false), ("USR1", false), ("SEGV", true)] {
         let mut options = options();
@@ -333,7 +333,7 @@ fn signals_from_outside_are_not_the_scripts_fault() {
 
 /// Ctrl-C signals the node's whole process group, and must not reach the script hosts.
 #[test]
-fn a_host_has_its_own_process_group() {
+fn host_runs_in_own_process_group() {
     let mut options = options();
     let script = r#"test "$(cut -d' ' -f5 /proc/$$/stat)" = $$ && exit 3"#;
     options.program = "/bin/sh".into();
@@ -343,7 +343,7 @@ fn a_host_has_its_own_process_group() {
 }
 
 #[test]
-fn an_exit_during_a_call_is_the_scripts_fault() {
+fn exit_during_call_is_script_failure() {
     let mut options = options();
     let script = r#"printf '\0\0\0\030{"Hello":{"protocol":4}}'; head -c 4 >/dev/null; exit 3"#;
     options.program = "/bin/sh".into();
@@ -360,7 +360,7 @@ fn an_exit_during_a_call_is_the_scripts_fault() {
 }
 
 #[test]
-fn d41_a_stopped_host_does_not_use_up_its_budget() {
+fn d41_stopped_host_does_not_consume_budget() {
     let pool = pool();
     let host = own_host();
     kill_process(host, Signal::STOP).unwrap();
@@ -380,7 +380,7 @@ fn d41_a_stopped_host_does_not_use_up_its_budget() {
 }
 
 #[test]
-fn a_host_without_cpu_time_is_starved() {
+fn host_without_cpu_time_reports_starvation() {
     let mut options = options();
     let script = r#"printf '\0\0\0\030{"Hello":{"protocol":4}}'; exec sleep 60"#;
     options.program = "/bin/sh".into();

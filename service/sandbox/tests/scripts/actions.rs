@@ -13,7 +13,7 @@ const ASK: &str = "export function f() { return Object.fromEntries(ACTIONS); }";
 /// Checks that `crates/protocol/src/actions.json` matches `constitution/actions.js`. If it does not, the test
 /// regenerates the file and fails, so that the next run passes.
 #[test]
-fn the_list_of_actions_is_current() {
+fn actions_json_matches_constitution() {
     let answer = run(&call(&format!("{DEFAULT_CONSTITUTION}{ASK}"))).unwrap();
     let actions: BTreeMap<String, ShippedAction> = serde_json::from_value(answer.value).unwrap();
     let text = serde_json::to_string_pretty(&actions).unwrap() + "\n";

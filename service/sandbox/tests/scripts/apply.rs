@@ -59,7 +59,7 @@ fn members_are_set_and_removed() {
 }
 
 #[test]
-fn a_renewed_member_is_found_by_its_present_certificate() {
+fn renewed_member_is_found_by_current_certificate() {
     let (mut consortium, _) = consortium();
     let (pem, id) = certificate();
     consortium
@@ -92,7 +92,7 @@ fn member_data_is_replaced_entirely() {
 }
 
 #[test]
-fn d19_a_failed_action_throws() {
+fn d19_failed_action_throws() {
     let (mut consortium, _) = consortium();
     let proposal = json!([
         action("set_user_data", json!({"user_id": "u", "user_data": 1})),
@@ -141,7 +141,7 @@ fn reason(result: Result<sandbox::ScriptOutcome, ScriptError>) -> String {
 }
 
 #[test]
-fn the_service_stays_recoverable() {
+fn actions_cannot_make_service_unrecoverable() {
     let (mut consortium, _) = consortium();
     recovery_member(&mut consortium, "r", "Participant");
     recovery_member(&mut consortium, "s", "Participant");
@@ -169,7 +169,7 @@ fn the_service_stays_recoverable() {
 }
 
 #[test]
-fn a_threshold_that_nobody_has_named_follows_the_holders() {
+fn default_recovery_threshold_follows_share_holders() {
     let (mut consortium, pem) = consortium();
     let threshold = |consortium: &Consortium| consortium.get_only("service.config")["recovery_threshold"].clone();
     consortium.put_only("service.config", &json!({"recovery_threshold": 1}));
@@ -202,7 +202,7 @@ fn a_threshold_that_nobody_has_named_follows_the_holders() {
 }
 
 #[test]
-fn the_service_is_opened() {
+fn opening_service_checks_preconditions() {
     let (mut consortium, pem) = consortium();
     let open = |args: Value| only("transition_service_to_open", args);
     consortium.service("Opening", &pem);
@@ -228,7 +228,7 @@ fn the_service_is_opened() {
 }
 
 #[test]
-fn a_new_constitution_is_stored_as_voted_and_drops_other_proposals() {
+fn new_constitution_is_stored_verbatim_and_drops_open_proposals() {
     let (mut consortium, _) = consortium();
     consortium.record("open", &json!([contract("x")]), "Open");
     consortium.record("old", &json!([contract("y")]), "Rejected");
@@ -335,7 +335,7 @@ fn service_actions_become_effects() {
 }
 
 #[test]
-fn d32_the_first_decision_of_an_active_member_marks_the_consortium() {
+fn d32_first_decision_by_active_member_marks_consortium_formed() {
     let (mut consortium, _) = consortium();
     let nothing = only("assert_service_identity", json!({}));
     let mark = TableWrite {

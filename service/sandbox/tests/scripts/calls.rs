@@ -50,7 +50,7 @@ fn exceptions_carry_reason_and_trace() {
 
 /// The ledger records stack traces, so the line numbers in `prelude.js` must not change.
 #[test]
-fn traces_name_the_lines_that_they_always_named() {
+fn prelude_line_numbers_in_traces_are_stable() {
     let trace = |text: &str| match run(&body(text)) {
         Err(ScriptError::Threw { trace, .. }) => trace.unwrap(),
         other => panic!("{other:?}"),
@@ -74,7 +74,7 @@ fn traces_name_the_lines_that_they_always_named() {
 
 /// A script host compiles its module once, and every call loads the cached bytecode.
 #[test]
-fn later_calls_of_a_module_are_like_the_first() {
+fn repeated_calls_behave_like_first_call() {
     let pool = pool();
     let text = "let calls = 0; const word = /^[a-z]+$/u;\n\
                 export function f(text) { calls += 1; if (text === '!') throw new Error(`${calls}`); \
@@ -182,7 +182,7 @@ fn node_functions_require_apply() {
 }
 
 #[test]
-fn crypto_functions() {
+fn crypto_functions_return_expected_values() {
     let key = crypto::SigningKey::generate(crypto::Curve::P384).unwrap();
     let validity = crypto::issue::Validity {
         from: 1_700_000_000,
@@ -208,7 +208,7 @@ fn crypto_functions() {
 }
 
 #[test]
-fn d03_a_constitution_must_load_and_export_its_three_functions() {
+fn d03_constitution_must_load_and_export_three_functions() {
     let good = "export function validate(p) {} export function resolve(p, i, v) {} export function apply(p, i) {}";
     let judge = |text: &str| {
         let mut call = call("export function f(t) { ccf.gov.validateConstitution(t); return true }");
@@ -250,7 +250,7 @@ fn d03_a_constitution_must_load_and_export_its_three_functions() {
 }
 
 #[test]
-fn d39_time_and_random_numbers_come_from_the_request() {
+fn d39_time_and_random_numbers_come_from_request() {
     let text = "const d = new Date();
         return [Date.now(), d.getTime(), Date(), d.toISOString(), d.getTimezoneOffset(), new d.constructor().getTime(), new (Object.getPrototypeOf(d).constructor)().getTime(),
             new Date(5).getTime(), new Date(2020, 0, 1).toISOString(), Date.UTC(1970, 0, 2), Date.parse('1970-01-01'), d instanceof Date, Date.name, Date.length,
@@ -320,7 +320,7 @@ fn scripts_cannot_access_the_system() {
 /// The built-in constitution's interpreter is reused by the next call with the same table access. Appending a comment
 /// makes the source unrecognised, so that each call gets a new interpreter for comparison.
 #[test]
-fn kept_interpreters_answer_like_new_ones() {
+fn reused_interpreters_give_same_results_as_new_ones() {
     let mut tables = Memory::default();
     let member = json!({"member_data": {}, "status": "Active"}).to_string();
     tables.put("public:ccf.gov.members.info", b"a", member.as_bytes());
@@ -393,7 +393,7 @@ fn kept_interpreters_answer_like_new_ones() {
 /// Mutable top-level state would leak from one call to the next, because the built-in constitution's interpreter is
 /// reused.
 #[test]
-fn the_shipped_constitution_has_only_constants() {
+fn built_in_constitution_has_no_mutable_globals() {
     let is_variable = |line: &&str| line.starts_with("let ") || line.starts_with("var ");
     let text = sandbox::DEFAULT_CONSTITUTION;
     assert_eq!(text.lines().find(is_variable), None);

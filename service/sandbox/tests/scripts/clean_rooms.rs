@@ -32,7 +32,7 @@ fn failure(consortium: &mut Consortium, name: &str, args: Value) -> Option<Strin
 }
 
 #[test]
-fn policies_with_wrong_arguments() {
+fn policy_actions_reject_invalid_arguments() {
     let (mut consortium, _) = consortium();
     let add = |kind, claims| policy("1234", "add", kind, claims);
     for (args, expected) in [
@@ -121,7 +121,7 @@ fn policies_with_wrong_arguments() {
 }
 
 #[test]
-fn d15_claim_names_are_exactly_those_listed() {
+fn d15_only_listed_claim_names_are_allowed() {
     let (mut consortium, _) = consortium();
     for name in NAMES_OF_OBJECTS {
         // Parse the claims from a string, because `json!` does not accept every name.
@@ -141,7 +141,7 @@ fn d15_claim_names_are_exactly_those_listed() {
 }
 
 #[test]
-fn d27_a_policy_may_demand_endorsements_of_the_utility_vm() {
+fn d27_policy_can_require_uvm_endorsements() {
     let (mut consortium, _) = consortium();
     let claims = json!({"uvm_endorsements-did": "d", "uvm_endorsements-feed": "f", "uvm_endorsements-svn": "100"});
     assert_eq!(
@@ -209,7 +209,7 @@ fn absent_policy_values_cannot_be_removed() {
 }
 
 #[test]
-fn invitations_with_wrong_arguments() {
+fn invitation_actions_reject_invalid_arguments() {
     let (mut consortium, _) = consortium();
     consortium.put("accepted_user_invitations", "settled", &json!({}));
     let set = "set_user_invitation_by_jwt_claims";
@@ -254,7 +254,7 @@ fn invitations_with_wrong_arguments() {
 }
 
 #[test]
-fn an_invitation_is_written_and_changed() {
+fn invitation_is_created_and_updated() {
     let (mut consortium, _) = consortium();
     let set = "set_user_invitation_by_jwt_claims";
     assert_eq!(
@@ -286,7 +286,7 @@ fn an_invitation_is_written_and_changed() {
 }
 
 #[test]
-fn d11_removing_an_invitation_removes_its_acceptance() {
+fn d11_removing_invitation_removes_its_acceptance() {
     let (mut consortium, _) = consortium();
     let accepted = "public:user_invitations_info";
     consortium.put("user_invitations", "i", &json!({"accountType": "microsoft"}));
@@ -308,7 +308,7 @@ fn d11_removing_an_invitation_removes_its_acceptance() {
 }
 
 #[test]
-fn identities_with_wrong_arguments() {
+fn identity_actions_reject_invalid_arguments() {
     let (mut consortium, _) = consortium();
     let identity = |account: &str, data: Value| json!({"id": "u", "accountType": account, "data": data});
     let set = "set_user_identity";
@@ -369,7 +369,7 @@ fn identities_with_wrong_arguments() {
 }
 
 #[test]
-fn accepting_an_identity_consumes_its_invitation() {
+fn accepting_identity_consumes_its_invitation() {
     let (mut consortium, _) = consortium();
     let data = json!({"tenantId": "t", "identifier": "a", "more": 1});
     let identity = |invitation: Value| {
@@ -398,7 +398,7 @@ fn accepting_an_identity_consumes_its_invitation() {
 
 #[test]
 #[expect(clippy::too_many_lines, reason = "a table of cases")]
-fn keys_with_wrong_arguments() {
+fn key_actions_reject_invalid_arguments() {
     let (mut consortium, _) = consortium();
     consortium.put("accepted_contracts", "half", &json!({}));
     consortium.put("ca", "half", &json!({"enabled": "false", "requestId": "1"}));
@@ -532,7 +532,7 @@ fn signing_keys_are_enabled_once_and_rotated() {
 }
 
 #[test]
-fn d53_a_vote_names_the_first_key_for_tokens_that_is_not_compromised() {
+fn d53_replacing_compromised_token_key_records_first_safe_key() {
     let (mut consortium, _) = consortium();
     let replace = only("oidc_issuer_replace_compromised_signing_key", json!({}));
     let since = |consortium: &Consortium| consortium.raw("oidc_issuer", b"compromisedBefore");
@@ -550,7 +550,7 @@ fn d53_a_vote_names_the_first_key_for_tokens_that_is_not_compromised() {
 }
 
 #[test]
-fn the_issuer_url_is_set_by_vote() {
+fn issuer_url_is_set_by_vote() {
     let (mut consortium, _) = consortium();
     consortium
         .apply(&only("set_oidc_issuer_url", json!({"issuer_url": "https://i"})))
@@ -562,7 +562,7 @@ fn the_issuer_url_is_set_by_vote() {
 }
 
 #[test]
-fn d24_the_validity_of_tokens_is_set_by_vote() {
+fn d24_token_lifetime_is_set_by_vote() {
     let (mut consortium, _) = consortium();
     for seconds in [60, 86_400] {
         consortium
@@ -576,7 +576,7 @@ fn d24_the_validity_of_tokens_is_set_by_vote() {
 }
 
 #[test]
-fn the_authority_of_a_contract_is_enabled_once_and_rotated() {
+fn contract_ca_is_enabled_once_and_rotated() {
     let (mut consortium, _) = consortium();
     let enable = only("enable_ca", json!({"contractId": "1234"}));
     let rotate = only("ca_enable_rotate_signing_key", json!({"contractId": "1234"}));

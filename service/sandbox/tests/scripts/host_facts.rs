@@ -98,7 +98,7 @@ fn public_keys_round_trip_through_jwks() {
 }
 
 #[test]
-fn d39_scripts_have_no_secrets() {
+fn d39_scripts_cannot_use_secret_key_functions() {
     let names = "generateAesKey generateRsaKeyPair generateEcdsaKeyPair generateEddsaKeyPair sign wrapKey unwrapKey \
                  pemToJwk rsaPemToJwk eddsaPemToJwk jwkToPem rsaJwkToPem eddsaJwkToPem";
     for name in names.split_whitespace() {

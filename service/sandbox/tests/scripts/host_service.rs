@@ -67,7 +67,7 @@ fn apply_receives_certificates() {
 }
 
 #[test]
-fn a_refused_certificate_is_an_exception() {
+fn rejected_certificate_request_throws() {
     let (outcome, _) = ask("ccf.network.generateNetworkCertificate('261124034750Z', 366)");
     assert_eq!(threw(outcome), "Error: that is too long");
     let (outcome, _) = ask("try { ccf.network.generateNetworkCertificate('', 366) } catch (e) { return e.message }");
@@ -77,7 +77,7 @@ fn a_refused_certificate_is_an_exception() {
 }
 
 #[test]
-fn invalid_certificate_requests_fail_in_the_host() {
+fn invalid_certificate_requests_fail_in_script_host() {
     for days in ["0", "-1", "1.5", "NaN", "Infinity", "2 ** 32"] {
         let (outcome, asked) = ask(&format!("ccf.network.generateNetworkCertificate('', {days})"));
         let expected = "RangeError: a certificate is valid for a whole number of days, at least 1";
@@ -124,7 +124,7 @@ fn certificates_and_issuer_keys_require_apply() {
 }
 
 #[test]
-fn issuer_keys_are_effects_in_order() {
+fn issuer_key_changes_become_ordered_effects() {
     let text = "ccf.removeJwtPublicSigningKeys('https://a'); ccf.node.triggerLedgerChunk();
         ccf.setJwtPublicSigningKeys('https://a', {auto_refresh: false}, {keys: [{kid: 'k', kty: 'RSA', n: 1.5}]})";
     let outcome = run(&apply(text)).unwrap();
@@ -145,7 +145,7 @@ fn issuer_keys_are_effects_in_order() {
 }
 
 #[test]
-fn the_seqno_of_the_latest_ledger_secret_comes_from_the_last_rekey() {
+fn latest_ledger_secret_seqno_comes_from_last_rekey() {
     let table = "public:ccf.internal.historical_encrypted_ledger_secret";
     let latest = |record: Option<&str>| {
         let mut tables = Memory::default();
@@ -170,7 +170,7 @@ fn the_seqno_of_the_latest_ledger_secret_comes_from_the_last_rekey() {
 }
 
 #[test]
-fn oversized_and_deeply_nested_effects_are_exceptions() {
+fn oversized_and_deeply_nested_effects_throw() {
     let big =
         "ccf.setJwtPublicSigningKeys('i', {}, 'x'.repeat(5e6)); ccf.setJwtPublicSigningKeys('i', {}, 'x'.repeat(5e6))";
     // On some CPUs, processing strings this large takes longer than the default time limit.

@@ -38,7 +38,7 @@ fn endorsement(days: u32) -> Option<CertificateRequest> {
 }
 
 #[test]
-fn nodes_with_wrong_arguments() {
+fn node_actions_reject_invalid_arguments() {
     let (mut consortium, _) = consortium();
     let upper = NODE.replace('1', "g");
     for name in [
@@ -68,7 +68,7 @@ fn nodes_with_wrong_arguments() {
 }
 
 #[test]
-fn periods_of_validity_with_wrong_arguments() {
+fn invalid_validity_periods_are_rejected() {
     let (mut consortium, _) = consortium();
     consortium.put_only("service.config", &json!({"maximum_node_certificate_validity_days": 90}));
     for (name, most) in [
@@ -139,7 +139,7 @@ fn pending_nodes_are_admitted() {
 }
 
 #[test]
-fn a_node_gets_the_latest_secret_and_the_maximum_validity() {
+fn admitted_node_gets_latest_secret_and_maximum_validity() {
     let mut consortium = with_node("Pending");
     let chain = br#"{"next_version":40}"#;
     consortium
@@ -213,7 +213,7 @@ fn node_data_is_replaced() {
 }
 
 #[test]
-fn certificates_of_nodes_are_renewed() {
+fn node_certificate_is_renewed() {
     let renew = "set_node_certificate_validity";
     let args = |id: &str, days: u32| json!({"node_id": id, "valid_from": FROM, "validity_period_days": days});
     let mut consortium = with_node("Trusted");
@@ -241,7 +241,7 @@ fn certificates_of_nodes_are_renewed() {
 }
 
 #[test]
-fn certificates_of_all_nodes_are_renewed() {
+fn all_node_certificates_are_renewed() {
     let mut consortium = with_node("Trusted");
     consortium.put(
         "nodes.info",
@@ -262,7 +262,7 @@ fn certificates_of_all_nodes_are_renewed() {
 }
 
 #[test]
-fn the_certificate_of_the_service_is_renewed() {
+fn service_certificate_is_renewed() {
     let (mut consortium, _) = consortium();
     let renew = "set_service_certificate_validity";
     let mut info = consortium.get_only("service.info");
@@ -280,7 +280,7 @@ fn the_certificate_of_the_service_is_renewed() {
 
 #[test]
 #[expect(clippy::too_many_lines, reason = "a table of cases")]
-fn join_policies_with_wrong_arguments() {
+fn join_policy_actions_reject_invalid_arguments() {
     let (mut consortium, _) = consortium();
     let digest = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
     let host = |host_data: &str, policy: &str| json!({"host_data": host_data, "security_policy": policy});
@@ -501,7 +501,7 @@ fn uvm_endorsements_are_stored_by_issuer_and_feed() {
 }
 
 #[test]
-fn minimum_tcb_versions_are_stored_by_processor() {
+fn minimum_tcb_versions_are_stored_by_cpuid() {
     let (mut consortium, _) = consortium();
     let set = json!({"cpuid": CPU, "tcb_version": "d315000000000804"});
     consortium.apply(&only("set_snp_minimum_tcb_version_hex", set)).unwrap();
@@ -516,7 +516,7 @@ fn minimum_tcb_versions_are_stored_by_processor() {
 /// Applies each action twice and checks whether another member's open proposal is dropped. Only the first application
 /// can widen the policy.
 #[test]
-fn widening_the_join_policy_drops_other_proposals() {
+fn widening_join_policy_drops_other_proposals() {
     let (mut consortium, _) = consortium();
     let digest = "ab".repeat(32);
     for (name, args, ends) in [

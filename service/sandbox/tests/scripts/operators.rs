@@ -46,7 +46,7 @@ fn d32_operators_decide_routine_actions_alone() {
 }
 
 #[test]
-fn d32_operator_rights_are_the_same_in_every_service_status() {
+fn d32_operator_rights_are_independent_of_service_status() {
     let mut consortium = operated();
     consortium.member("c", "Active", json!({}));
     for state in STATES {
@@ -63,7 +63,7 @@ fn d32_operator_rights_are_the_same_in_every_service_status() {
 }
 
 #[test]
-fn d32_one_privileged_action_requires_a_vote_on_the_whole_proposal() {
+fn d32_one_privileged_action_requires_vote_on_whole_proposal() {
     let mut consortium = operated();
     consortium.member("c", "Active", json!({}));
     let (lawful, unlawful): (Vec<_>, Vec<_>) = cases().into_iter().partition(|(_, _, alone)| *alone);
@@ -77,7 +77,7 @@ fn d32_one_privileged_action_requires_a_vote_on_the_whole_proposal() {
 }
 
 #[test]
-fn d32_removing_and_adding_again_does_not_bypass_the_vote() {
+fn d32_removing_and_re_adding_does_not_bypass_vote() {
     let mut consortium = operated();
     consortium.member("c", "Active", json!({}));
     consortium.service("Open", "x");
@@ -118,7 +118,7 @@ fn d32_removing_and_adding_again_does_not_bypass_the_vote() {
 }
 
 #[test]
-fn d32_operators_cannot_lower_a_minimum_version() {
+fn d32_operators_cannot_lower_minimum_version() {
     let mut consortium = operated();
     consortium.member("c", "Active", json!({}));
     consortium.service("Opening", "x");
@@ -134,7 +134,7 @@ fn d32_operators_cannot_lower_a_minimum_version() {
 }
 
 #[test]
-fn d32_only_widening_a_policy_drops_other_proposals() {
+fn d32_only_widening_policy_drops_other_proposals() {
     let mut consortium = operated();
     consortium.member("c", "Active", json!({}));
     let state = |consortium: &Consortium| consortium.get("proposals_info", "theirs")["state"].clone();
@@ -160,7 +160,7 @@ fn d32_only_widening_a_policy_drops_other_proposals() {
 }
 
 #[test]
-fn d32_nodes_are_checked_against_the_current_join_policy() {
+fn d32_nodes_are_checked_against_current_join_policy() {
     let mut consortium = operated();
     consortium.member("c", "Active", json!({}));
     assert_eq!(consortium.resolve("o", &json!([admit(NODE)]), ""), "Accepted");
@@ -170,7 +170,7 @@ fn d32_nodes_are_checked_against_the_current_join_policy() {
 }
 
 #[test]
-fn d32_a_node_without_proven_claims_is_not_admitted() {
+fn d32_operator_cannot_admit_node_without_attested_claims() {
     let mut consortium = operated();
     consortium.member("c", "Active", json!({}));
     consortium.put("nodes.virtual.measurements", "undefined", &json!("AllowedToJoin"));
@@ -187,7 +187,7 @@ fn d32_a_node_without_proven_claims_is_not_admitted() {
 }
 
 #[test]
-fn d32_nodes_on_protected_machines_are_checked_claim_by_claim() {
+fn d32_snp_nodes_are_checked_claim_by_claim() {
     let measurement = "ab".repeat(48);
     let host_data = "cd".repeat(32);
     let claims = json!({
@@ -228,7 +228,7 @@ fn d32_nodes_on_protected_machines_are_checked_claim_by_claim() {
 }
 
 #[test]
-fn d32_a_consortium_stays_formed_without_active_members() {
+fn d32_consortium_stays_formed_without_active_members() {
     let mut consortium = operated();
     consortium.member("c", "Active", json!({}));
     let grant = json!([member(json!({"isOperator": true}))]);
@@ -246,7 +246,7 @@ fn d32_a_consortium_stays_formed_without_active_members() {
 
 /// The consortium still counts as formed after a vote removes its only active member or changes that member's role.
 #[test]
-fn d32_a_consortium_stays_formed_after_its_last_member_leaves() {
+fn d32_consortium_stays_formed_after_last_member_leaves() {
     let (pem, id) = certificate();
     let set = |data: Value| only("set_member", json!({"cert": pem, "member_data": data}));
     for last in [
@@ -337,7 +337,7 @@ fn d32_rights_of_several_roles_are_not_combined() {
 /// A new constitution needs a yes from every voting member, and there must be at least one. This holds for every
 /// proposer and every service status.
 #[test]
-fn d07_a_new_constitution_requires_all_members_in_every_service_status() {
+fn d07_new_constitution_needs_all_members_in_every_status() {
     let rules = only("set_constitution", json!({"constitution": "x"}));
     for state in STATES {
         let mut consortium = operated();

@@ -32,7 +32,7 @@ fn unanimity_counts_active_voting_members() {
 }
 
 #[test]
-fn contracts_require_the_votes_of_accepted_members() {
+fn contracts_require_votes_of_invited_members() {
     let mut consortium = Consortium::of(&["a", "b"]);
     consortium.member("i", "Accepted", json!({}));
     assert_eq!(consortium.resolve("a", &json!([contract("x")]), "a+ b+"), "Open");
@@ -65,7 +65,7 @@ fn roles_require_exact_values() {
 }
 
 #[test]
-fn d07_no_members_are_not_a_unanimous_vote() {
+fn d07_empty_electorate_is_not_unanimous() {
     let mut nobody = Consortium::new();
     assert_eq!(nobody.resolve("p", &plain(), ""), "Open");
     nobody.member("o", "Active", json!({"isRecoveryOperator": true}));
@@ -87,7 +87,7 @@ fn d18_ballots_of_removed_members_are_ignored() {
 }
 
 #[test]
-fn d18_removing_a_member_needs_no_certificate() {
+fn d18_removing_member_needs_no_certificate() {
     let mut consortium = Consortium::of(&["a", "b"]);
     consortium.member("o", "Active", json!({"isOperator": true}));
     consortium.member("p", "Active", json!({"isOperator": true}));
@@ -101,7 +101,7 @@ fn d18_removing_a_member_needs_no_certificate() {
 }
 
 #[test]
-fn d20_an_activation_can_complete_a_decision() {
+fn d20_member_activation_can_complete_decision() {
     let mut consortium = Consortium::of(&["a"]);
     consortium.member("i", "Accepted", json!({}));
     let proposal = json!([contract("x")]);
@@ -111,7 +111,7 @@ fn d20_an_activation_can_complete_a_decision() {
 }
 
 #[test]
-fn a_false_vote_of_any_member_vetoes_what_concerns_contracts() {
+fn any_member_can_veto_contract_actions() {
     let mut consortium = Consortium::of(&["a", "b"]);
     consortium.member("o", "Active", json!({"isOperator": true}));
     consortium.member("i", "Accepted", json!({}));
@@ -141,7 +141,7 @@ fn a_false_vote_of_any_member_vetoes_what_concerns_contracts() {
 }
 
 #[test]
-fn contracts_are_decided_alone_and_once() {
+fn contracts_cannot_be_mixed_with_other_actions_or_repeated() {
     let mut consortium = Consortium::of(&["a"]);
     consortium.put("accepted_contracts", "accepted", &json!({}));
     consortium.record("other", &json!([contract("pending"), contract("pending2")]), "Open");
@@ -212,7 +212,7 @@ fn add_long_history(consortium: &mut Consortium) {
 }
 
 #[test]
-fn d05_decisions_work_with_a_long_history() {
+fn d05_decisions_work_with_long_history() {
     let mut consortium = Consortium::of(&["a"]);
     add_long_history(&mut consortium);
     consortium.record("other", &json!([contract("y")]), "Open");
@@ -225,7 +225,7 @@ fn d05_decisions_work_with_a_long_history() {
 }
 
 #[test]
-fn disabling_an_option_requires_no_vote() {
+fn disabling_option_requires_no_vote() {
     let mut consortium = Consortium::of(&["a", "b"]);
     let off = |option: &str| {
         action(
@@ -245,7 +245,7 @@ fn disabling_an_option_requires_no_vote() {
 }
 
 #[test]
-fn d06_a_proposal_without_actions_is_never_accepted() {
+fn d06_proposal_without_actions_is_never_accepted() {
     let mut consortium = Consortium::of(&["a"]);
     consortium.member("o", "Active", json!({"isOperator": true}));
     consortium.member(
@@ -320,7 +320,7 @@ fn delegated_decisions_need_role_and_option() {
 }
 
 #[test]
-fn a_veto_overrides_a_delegated_decision() {
+fn veto_overrides_delegated_decision() {
     let mut consortium = Consortium::of(&["a"]);
     consortium.member("g", "Active", json!({"cgsRoles": {"contractOperator": "true"}}));
     consortium.enable("autoapprove-deploymentspec-proposal");

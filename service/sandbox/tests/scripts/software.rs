@@ -15,7 +15,7 @@ fn state(consortium: &Consortium, proposal: &str) -> Value {
 }
 
 #[test]
-fn what_a_party_stops_again_stays_stopped_also_under_the_next_contract() {
+fn repeated_withdrawal_persists_into_successor_contract() {
     let (mut consortium, _) = consortium();
     let ours = json!({"contractId": "1234"});
     consortium
@@ -45,7 +45,7 @@ fn what_a_party_stops_again_stays_stopped_also_under_the_next_contract() {
 }
 
 #[test]
-fn nobody_fills_the_list_of_withdrawn_software_for_others() {
+fn software_withdrawal_limit_is_per_proposer() {
     let (mut consortium, _) = consortium();
     for (proposer, is_full) in [("p", true), ("q", false)] {
         let withdrawal = |svn: u64| json!({"issuer": "did:x", "feed": "room", "svn": svn, "proposer": proposer});
@@ -58,7 +58,7 @@ fn nobody_fills_the_list_of_withdrawn_software_for_others() {
 }
 
 #[test]
-fn publishers_are_named_by_any_fingerprint_of_their_authority() {
+fn publisher_did_accepts_any_sha2_ca_fingerprint() {
     let (mut consortium, _) = consortium();
     for (hash, length, is_name) in [
         ("sha256", 43, true),

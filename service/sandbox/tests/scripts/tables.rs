@@ -59,7 +59,7 @@ fn clear_removes_all_entries() {
 }
 
 #[test]
-fn any_bytes_pass_through_tables() {
+fn arbitrary_bytes_round_trip_through_tables() {
     let mut tables = Memory::default();
     let bytes: Vec<u8> = (0..=255).cycle().take(100_000).collect();
     tables.put(GOV, &bytes[..300], &bytes);
@@ -96,7 +96,7 @@ fn large_tables_are_sent_in_pages() {
 /// A call arrives with prefetched copies of the records that the previous call on the same proposal read. These copies
 /// must be up to date.
 #[test]
-fn later_calls_about_a_proposal_read_the_present_tables() {
+fn prefetched_records_reflect_current_tables() {
     let pool = pool();
     let call = body(
         "const t = ccf.kv['public:ccf.gov.x'], k = ccf.strToBuf; const a = t.get(k('a')); \
@@ -113,7 +113,7 @@ fn later_calls_about_a_proposal_read_the_present_tables() {
 }
 
 #[test]
-fn table_access_depends_on_the_context() {
+fn table_access_depends_on_context() {
     let denied = |method: &str, table: &str, access: &str, context: &str| {
         format!(
             "TypeError: Cannot call \"{method}\" on table named {table}. This table is {access} in current ({context}) \

@@ -32,7 +32,7 @@ fn failure(consortium: &mut Consortium, name: &str, args: Value) -> Option<Strin
 }
 
 #[test]
-fn issuers_with_wrong_arguments() {
+fn issuer_actions_reject_invalid_arguments() {
     let (mut consortium, _) = consortium();
     let refresh = |issuer: &str| json!({"issuer": issuer, "auto_refresh": true, "ca_cert_bundle_name": "b"});
     let https = "issuer must be a URL starting with https:// if auto_refresh is true";
@@ -136,7 +136,7 @@ fn issuers_with_wrong_arguments() {
 }
 
 #[test]
-fn keys_with_wrong_arguments() {
+fn invalid_issuer_keys_are_rejected() {
     let (mut consortium, _) = consortium();
     let no_certificate = "must be a valid X509 certificate (bundle) in PEM format";
     for (args, expected) in [
@@ -237,7 +237,7 @@ fn ca_bundles_are_stored_by_name() {
 }
 
 #[test]
-fn unknown_fields_of_issuers_are_dropped() {
+fn unknown_issuer_fields_are_dropped() {
     let (mut consortium, pem) = consortium();
     let refreshed = json!({"issuer": "https://i", "auto_refresh": true, "ca_cert_bundle_name": "b", "more": 1});
     assert_eq!(
@@ -266,7 +266,7 @@ fn unknown_fields_of_issuers_are_dropped() {
 }
 
 #[test]
-fn keys_require_an_issuer() {
+fn setting_keys_requires_existing_issuer() {
     let (mut consortium, _) = consortium();
     assert_eq!(
         failure(
@@ -292,7 +292,7 @@ fn set_keys(issuer: &str, jwks: &Value) -> [Effect; 1] {
 }
 
 #[test]
-fn the_keys_of_an_issuer_are_replaced_and_removed_with_it() {
+fn issuer_keys_are_replaced_and_removed_with_issuer() {
     let (mut consortium, _) = consortium();
     let jwks = json!({"keys": [key_with(json!({"issuer": "https://i"}))]});
     let with_keys = json!({"issuer": "https://i", "jwks": jwks});
@@ -318,7 +318,7 @@ fn the_keys_of_an_issuer_are_replaced_and_removed_with_it() {
 
 /// Names such as `__proto__` are ordinary table keys.
 #[test]
-fn issuers_may_be_named_like_object_members() {
+fn issuer_names_can_match_object_prototype_properties() {
     let (mut consortium, _) = consortium();
     for issuer in ["constructor", "__proto__"] {
         let args = json!({"issuer": issuer});

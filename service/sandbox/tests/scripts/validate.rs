@@ -9,7 +9,7 @@ const CERT: &str = "cert must be a valid X509 certificate (bundle) in PEM format
 
 #[test]
 #[expect(clippy::too_many_lines, reason = "a table of cases")]
-fn validation_errors_name_the_argument() {
+fn validation_errors_identify_argument() {
     let (mut consortium, pem) = consortium();
     let twice = format!("{pem}{pem}");
     let cases = [
@@ -263,7 +263,7 @@ fn validation_errors_name_the_argument() {
 }
 
 #[test]
-fn right_arguments_pass() {
+fn valid_arguments_are_accepted() {
     let (mut consortium, pem) = consortium();
     let (rsa, _) = crypto::wrap::generate_rsa_pair().unwrap();
     for (name, args) in [
@@ -352,14 +352,14 @@ fn malformed_proposals_are_refused() {
 }
 
 #[test]
-fn d06_a_proposal_without_actions_is_refused() {
+fn d06_proposal_without_actions_is_rejected() {
     let (mut consortium, _) = consortium();
     let fault = consortium.validate(&json!([])).unwrap();
     assert_eq!(fault, "the list of actions is empty, so there is nothing to decide");
 }
 
 #[test]
-fn d02_applications_are_refused() {
+fn d02_js_app_actions_are_rejected() {
     let (mut consortium, _) = consortium();
     for name in ["set_js_app", "remove_js_app", "refresh_js_app_bytecode_cache"] {
         let fault = consortium.fault(name, json!({"bundle": {}})).unwrap();
@@ -383,7 +383,7 @@ fn unsupported_actions_are_refused() {
 }
 
 #[test]
-fn d03_constitutions_that_cannot_govern_are_refused() {
+fn d03_unusable_constitutions_are_rejected() {
     let (mut consortium, _) = consortium();
     for (text, expected) in [
         ("not js", "SyntaxError"),
@@ -404,7 +404,7 @@ fn d03_constitutions_that_cannot_govern_are_refused() {
 }
 
 #[test]
-fn d37_proposals_about_missing_records_are_refused() {
+fn d37_records_without_data_field_are_rejected() {
     let (mut consortium, _) = consortium();
     for (name, field) in [
         ("set_contract", "contract"),

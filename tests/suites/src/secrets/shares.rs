@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn as_many_points_as_it_takes_give_the_value_at_zero() {
+    fn interpolation_needs_threshold_number_of_shares() {
         assert_eq!(at_zero(&[point(1), point(2), point(3)], 0), 5);
         assert_eq!(at_zero(&[point(9), point(1), point(4)], 7), 5);
         assert_ne!(at_zero(&[point(1), point(2)], 0), 5);

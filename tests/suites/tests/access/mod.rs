@@ -14,14 +14,14 @@ use suites::{Answer, Result, World, action};
 use table::{Outcome, Row, rows};
 
 #[tokio::test]
-async fn every_route_admits_exactly_the_callers_in_the_table() -> Result<()> {
+async fn every_route_admits_exactly_callers_in_access_table() -> Result<()> {
     sweep(&World::start("access").await?, false).await
 }
 
 /// Rechecks the whole access table with members-only governance enabled. A route must remain public only if its row
 /// declares it public.
 #[tokio::test]
-async fn d51_members_only_governance_closes_every_route_that_is_not_declared_public() -> Result<()> {
+async fn d51_members_only_governance_closes_non_public_routes() -> Result<()> {
     let world = World::start("access-members-only").await?;
     let option = json!({"option": "members-only-governance", "status": "enabled"});
     world.pass(&[action("set_cgs_runtime_options", &option)]).await?;
@@ -80,7 +80,7 @@ async fn sweep(world: &World, is_members_only: bool) -> Result<()> {
 
 /// A caller can stream events and key releases for as long as it has access to them.
 #[tokio::test]
-async fn events_and_releases_are_followed_live() -> Result<()> {
+async fn events_and_key_releases_are_streamed_live() -> Result<()> {
     let world = World::start("access-streams").await?;
     let room = &world.room;
     let nobody = world.node.api(None)?;

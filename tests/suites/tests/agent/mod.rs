@@ -63,7 +63,7 @@ fn words(world: &World) -> Result<Words> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_agent_answers_as_cgs_client() -> Result<()> {
+async fn agent_responses_match_cgs_client() -> Result<()> {
     let world = World::start("agent").await?;
     for event in ["", "?id=e1&scope=sc"] {
         let mut body = world.room.asks(&json!({"message": event}))?;
@@ -168,7 +168,7 @@ fn is_for(exchange: &Exchange, route: &str) -> bool {
 }
 
 #[test]
-fn the_documentation_maps_every_command_of_azure_to_existing_routes_and_commands() -> Result<()> {
+fn docs_map_every_azure_command_to_existing_routes_and_commands() -> Result<()> {
     let recorded = recorded()?;
     let table = table()?;
     let known: BTreeSet<_> = recorded.commands.iter().collect();

@@ -24,7 +24,7 @@ async fn serve_mail(server: MailServer) -> Result<u16> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn people_are_told_once_what_awaits_the_member() -> Result<()> {
+async fn pending_items_are_notified_once() -> Result<()> {
     let stage = Stage::set("agent-watch").await?;
     let webhook = Near::answering(&json!({})).await?;
     let url = format!("http://127.0.0.1:{}/inbox", webhook.port);
@@ -114,7 +114,7 @@ async fn people_are_told_once_what_awaits_the_member() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_service_that_was_rolled_back_is_reported_and_not_used() -> Result<()> {
+async fn rolled_back_service_is_reported_and_not_used() -> Result<()> {
     let mut stage = Stage::set("agent-rollback").await?;
     let saved = stage.directory.join("saved");
     stage.node.stop().await?;

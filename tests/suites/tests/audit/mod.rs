@@ -122,7 +122,7 @@ async fn take_in(newcomer: &Member, consortium: &Consortium, anybody: &Api) -> R
 }
 
 #[tokio::test]
-async fn the_audit_reports_a_contract_and_locates_forgeries() -> Result<()> {
+async fn audit_reports_contract_and_locates_forgeries() -> Result<()> {
     let directory = scratch("audit")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let consortium = Consortium::of(&keys)?;

@@ -19,7 +19,7 @@ async fn recover_without_the_third(lost: &Lost, node: &Node) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn d46_two_of_three_open_the_service_and_the_third_keeps_its_say() -> Result<()> {
+async fn d46_recovery_by_two_members_preserves_absent_members_say() -> Result<()> {
     let lost = lost().await?;
     let consortium = lost.consortium();
     let node = lost.start("drill-absent", &lost.ledger()).await?;
@@ -75,7 +75,7 @@ async fn state(lost: &Lost, node: &Node, member: usize, field: &str) -> Result<u
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn d57_a_member_that_accepts_a_rollback_stays_unconfirmed_until_it_confirms_its_consents() -> Result<()> {
+async fn d57_member_accepting_rollback_must_still_confirm_consents() -> Result<()> {
     let lost = lost().await?;
     let consortium = lost.consortium();
     let node = lost.start("drill-rollback", &lost.ledger()).await?;

@@ -13,7 +13,7 @@ use crate::drill::lost::{Lost, lost};
 
 /// The second recovery starts from a snapshot taken before the first recovery, and needs only a recovery owner's share.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ccf_tools_recover_a_service_twice_and_verify_its_ledger() -> Result<()> {
+async fn ccf_tools_recover_service_twice_and_verify_ledger() -> Result<()> {
     let lost = lost().await?;
     let mut first = lost.start("drill-first", &lost.ledger()).await?;
     lost.consortium().consent(&first, &lost.identity).await?;

@@ -30,7 +30,7 @@ const STEPS: [Step; 5] = [
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_recovery_that_is_killed_at_random_moments_loses_nothing() -> Result<()> {
+async fn recovery_survives_kills_at_random_moments() -> Result<()> {
     let mut dice = Dice::roll()?;
     let kills: u64 = std::env::var("CGS_KILLS").ok().map_or(Ok(KILLS), |text| text.parse())?;
     let lost = lost().await?;

@@ -9,7 +9,7 @@ use crate::drill::lost::{Lost, SECRET, lost};
 
 /// Each member enters the new service URL once, and then continues to work as before.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_recover_a_service_with_their_command_lines() -> Result<()> {
+async fn members_recover_service_with_cli() -> Result<()> {
     let lost = lost().await?;
     let directory = scratch("drill-machine")?;
     let profiles = lost.profiles(&directory)?;
@@ -112,7 +112,7 @@ fn at_once(profiles: &[PathBuf], arguments: &[&str]) -> Vec<Result<Finished>> {
 
 /// A node that restarts with its recovery configuration continues the recovered service.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_recovered_service_restarts_and_accepts_writes() -> Result<()> {
+async fn recovered_service_restarts_and_accepts_writes() -> Result<()> {
     let lost = lost().await?;
     let mut node = lost.start("drill-restart", &lost.ledger()).await?;
     lost.recover(&node).await?;

@@ -13,7 +13,7 @@ const EARLIER: &str = "previous_service_cert.pem";
 
 /// The machine reboots under load. Its disk survives, but the keys on the disk can no longer be unsealed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_protected_node_that_lost_its_memory_is_recovered_from_its_disk() -> Result<()> {
+async fn tee_node_is_recovered_from_disk_after_reboot() -> Result<()> {
     let directory = scratch("drill-protected")?;
     let keys = KeyFolder::with_share_holders(&directory.join("keys"), 3)?;
     let consortium = Consortium::of(&keys)?;

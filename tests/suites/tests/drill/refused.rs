@@ -18,7 +18,7 @@ fn help_to_recover(profiles: &Path, node: &Node) -> Result<Finished> {
 
 /// The ledger is genuine, but whoever stored it removed the last transactions. Only the members can detect this.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn command_lines_refuse_a_ledger_that_was_cut_back() -> Result<()> {
+async fn cli_rejects_recovery_from_truncated_ledger() -> Result<()> {
     let lost = lost().await?;
     let node = lost.start("drill-cut", &lost.cut_ledger()).await?;
     for profiles in lost.profiles(node.directory())? {
@@ -32,7 +32,7 @@ async fn command_lines_refuse_a_ledger_that_was_cut_back() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_forged_ledger_is_refused_with_the_name_of_its_file() -> Result<()> {
+async fn forged_ledger_is_rejected_with_its_file_name() -> Result<()> {
     let lost = lost().await?;
     let entries = chunks::read(&lost.ledger())?;
     let forged = scratch("drill-forged")?.join("forged");
@@ -77,7 +77,7 @@ fn changes_members(entry: &Entry) -> bool {
 /// The node's configuration identifies the previous service. Without that check, the members' clients still detect the
 /// wrong ledger.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_ledger_of_another_service_is_refused() -> Result<()> {
+async fn ledger_of_another_service_is_rejected() -> Result<()> {
     let lost = lost().await?;
     let directory = scratch("drill-other")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
@@ -109,7 +109,7 @@ async fn the_ledger_of_another_service_is_refused() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn too_few_shares_open_nothing_and_a_wrong_one_names_its_member() -> Result<()> {
+async fn recovery_needs_enough_shares_and_reports_sender_of_wrong_share() -> Result<()> {
     let lost = lost().await?;
     let node = lost.start("drill-shares", &lost.ledger()).await?;
     let consortium = lost.consortium();

@@ -56,7 +56,7 @@ fn contents(directory: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rehearsal_foretells_the_recovery_and_changes_nothing() -> Result<()> {
+async fn recovery_drill_predicts_recovery_and_changes_nothing() -> Result<()> {
     let lost = lost().await?;
     let mut dice = Dice::roll()?;
     let text = std::env::var("CGS_REHEARSALS").ok();

@@ -30,7 +30,7 @@ fn unpack(archive: &Path, name: &str) -> Result<PathBuf> {
 /// All of the node's directories are intact, as they are after a software upgrade.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs ../shared/testdata/compat, unexpired sample certificates"]
-async fn services_of_earlier_releases_start_from_their_disks() -> Result<()> {
+async fn services_from_older_versions_start_from_disk() -> Result<()> {
     for release in ["3f34a2b", "b4d24f8"] {
         let stored = unpack(&stored_by(release), &format!("drill-stored-{release}"))?;
         let keys = KeyFolder::existing(&stored.join("keys"));
@@ -54,7 +54,7 @@ async fn services_of_earlier_releases_start_from_their_disks() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs ../shared/testdata/compat/3f34a2b.tar.xz"]
-async fn a_service_of_the_first_release_is_recovered_from_its_ledger_files() -> Result<()> {
+async fn service_from_first_version_is_recovered_from_ledger() -> Result<()> {
     let stored = unpack(&first_release(), "drill-released")?;
     let keys = KeyFolder::existing(&stored.join("keys"));
     let mut consortium = Consortium::of(&keys)?;

@@ -49,7 +49,7 @@ async fn ask(api: &Api, room: &CleanRoom, secret: &str) -> Result<String> {
 
 /// A member withdraws its consent, and the host then restores an older disk on which the consent is still in force.
 #[tokio::test]
-async fn d31_a_rewound_service_gives_clean_rooms_nothing() -> Result<()> {
+async fn d31_rolled_back_service_releases_nothing_to_clean_rooms() -> Result<()> {
     let directory = scratch("witnessed")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let consortium = Consortium::of(&keys)?;

@@ -140,7 +140,7 @@ fn claims() -> Value {
 }
 
 #[tokio::test]
-async fn tokens_of_fetched_keys_are_believed_and_answered_as_recorded() -> Result<()> {
+async fn fetched_keys_validate_tokens_and_responses_match_recording() -> Result<()> {
     let world = World::start("jwt-tokens", "1h").await?;
     let key = TokenKey::rsa()?;
     let stranger = TokenKey::rsa()?;
@@ -201,7 +201,7 @@ async fn tokens_of_fetched_keys_are_believed_and_answered_as_recorded() -> Resul
 }
 
 #[tokio::test]
-async fn rotation_replaces_keys_and_removal_ends_the_fetching() -> Result<()> {
+async fn rotation_replaces_keys_and_issuer_removal_stops_refresh() -> Result<()> {
     let world = World::start("jwt-rotation", "1s").await?;
     let one = TokenKey::rsa()?;
     let two = TokenKey::ec()?;
@@ -247,7 +247,7 @@ async fn rotation_replaces_keys_and_removal_ends_the_fetching() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_new_key_of_an_issuer_is_accepted_at_once_by_any_node() -> Result<()> {
+async fn any_node_accepts_new_issuer_key_immediately() -> Result<()> {
     let directory = scratch("jwt-new-key")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let mut group = Group::create(&directory, &keys).await?;
@@ -285,7 +285,7 @@ async fn a_new_key_of_an_issuer_is_accepted_at_once_by_any_node() -> Result<()> 
 }
 
 #[tokio::test]
-async fn an_issuer_that_misbehaves_keeps_the_keys_that_it_had() -> Result<()> {
+async fn failed_refresh_keeps_existing_issuer_keys() -> Result<()> {
     let world = World::start("jwt-failures", "1s").await?;
     let one = TokenKey::ec()?;
     let two = TokenKey::ec()?;
@@ -326,7 +326,7 @@ async fn an_issuer_that_misbehaves_keeps_the_keys_that_it_had() -> Result<()> {
 }
 
 #[tokio::test]
-async fn d32_only_the_voted_authority_is_trusted_for_an_issuer() -> Result<()> {
+async fn d32_issuer_tls_trusts_only_approved_ca() -> Result<()> {
     let world = World::start("jwt-authority", "1h").await?;
     world.idp.publish("one", &TokenKey::ec()?);
     let other = Idp::start().await?;

@@ -150,7 +150,7 @@ fn has_plain_key(directory: &Path) -> Result<bool> {
 }
 
 #[tokio::test]
-async fn an_encrypted_key_file_is_useless_without_its_passphrase() -> Result<()> {
+async fn encrypted_key_file_requires_passphrase() -> Result<()> {
     let mut stage = Stage::set("keys-passphrase").await?;
     stage.refuse(&["member", "keygen", "ada", "--passphrase"], "CGS_PASSPHRASE_FILE")?;
     stage.set_passphrase("correct horse\n")?;

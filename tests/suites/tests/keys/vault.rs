@@ -23,7 +23,7 @@ impl Stage {
 }
 
 #[tokio::test]
-async fn a_key_vault_signs_proposals_and_votes() -> Result<()> {
+async fn key_vault_signs_proposals_and_votes() -> Result<()> {
     let mut stage = Stage::set("keys-vault").await?;
     let vault = Vault::start();
     let key = vault.url("keys/ada");
@@ -62,7 +62,7 @@ async fn a_key_vault_signs_proposals_and_votes() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_member_stays_itself_when_its_vault_makes_new_versions() -> Result<()> {
+async fn member_identity_survives_new_vault_key_versions() -> Result<()> {
     let stage = Stage::set("keys-versions").await?;
     let vault = Vault::start();
     let first = vault.add_certificate("ada");

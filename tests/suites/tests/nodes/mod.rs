@@ -19,34 +19,34 @@ fn script(words: &[&str]) -> Result<String> {
 }
 
 #[test]
-fn each_check_finds_its_fault() -> Result<()> {
+fn each_cluster_check_detects_its_fault() -> Result<()> {
     script(&["-m", "pytest", "-q", "--tb=short", "-p", "no:cacheprovider"]).map(drop)
 }
 
 /// Writers, readers, clean rooms, a sidecar and CLI clients keep running during the failures.
 #[test]
 #[ignore = "needs user namespaces, /dev/net/tun, libfaketime, strace"]
-fn clients_lose_nothing_and_suspect_nobody_while_nodes_fail() -> Result<()> {
+fn node_failures_cause_no_data_loss_or_false_alerts() -> Result<()> {
     script(&["run.py", "--each", "15s"]).map(drop)
 }
 
 /// Covers reboots, power cuts, full disks and a restored disk. The same nodes rejoin each time, without a vote.
 #[test]
 #[ignore = "needs user namespaces, /dev/net/tun"]
-fn clients_lose_nothing_and_suspect_nobody_while_nodes_start_again() -> Result<()> {
+fn node_restarts_cause_no_data_loss_or_false_alerts() -> Result<()> {
     script(&["run.py", "--once", "restarts"]).map(drop)
 }
 
 /// Also checks that CCF's Python package can read every node's ledger.
 #[test]
 #[ignore = "needs user namespaces, /dev/net/tun"]
-fn a_service_outlives_all_its_nodes_twice() -> Result<()> {
+fn service_survives_losing_all_nodes_twice() -> Result<()> {
     script(&["recoveries.py"]).map(drop)
 }
 
 #[test]
 #[ignore = "needs user namespaces, /dev/net/tun"]
-fn the_guide_for_several_nodes_works_as_written() -> Result<()> {
+fn multi_node_guide_works_as_written() -> Result<()> {
     script(&["guide.py"]).map(drop)
 }
 
@@ -54,6 +54,6 @@ fn the_guide_for_several_nodes_works_as_written() -> Result<()> {
 /// which needs the older binary.
 #[test]
 #[ignore = "needs user namespaces, /dev/net/tun"]
-fn nodes_of_an_earlier_release_go_on_with_this_one() -> Result<()> {
+fn nodes_from_older_version_continue_after_upgrade() -> Result<()> {
     script(&["upgrade.py"]).map(drop)
 }

@@ -182,7 +182,7 @@ async fn cannot_loosen_the_policy(service: &Service, api: &Api) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn d32_an_operator_alone_gets_no_node_of_its_own_choice_trusted() -> Result<()> {
+async fn d32_operator_alone_cannot_admit_node_outside_join_policy() -> Result<()> {
     let service = Service::open("nodes-operator").await?;
     let api = service.first.api(None)?;
     let consortium = &service.consortium;
@@ -262,7 +262,7 @@ const PROGRAM: &str = "export function apply(transparent_statements) {
 
 /// The members vote once on the policy, instead of on each software version.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_joins_by_a_registered_statement_about_its_host_data() -> Result<()> {
+async fn node_joins_with_registered_host_data_statement() -> Result<()> {
     let service = Service::open("nodes-statement").await?;
     let api = service.first.api(None)?;
     let profiles = service.directory.join("profiles");

@@ -200,7 +200,7 @@ async fn answers_others(wire: &Wire, pod: &Pod) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_way_to_data_leads_around_lost_answers_and_nodes() -> Result<()> {
+async fn data_access_survives_lost_responses_and_node_failures() -> Result<()> {
     let directory = scratch("pods-detours")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let mut group = Group::create(&directory, &keys).await?;

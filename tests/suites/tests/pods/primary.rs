@@ -8,7 +8,7 @@ use suites::{Group, KeyFolder, Processor, Result, action, guest_evidence, open_s
 use crate::pods::client::{Pod, Wire, sample};
 
 #[tokio::test]
-async fn each_request_can_ask_another_node_and_outlives_the_primary() -> Result<()> {
+async fn pod_requests_work_across_nodes_and_survive_primary_loss() -> Result<()> {
     let directory = scratch("pods-nodes")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let mut group = Group::create(&directory, &keys).await?;
@@ -64,7 +64,7 @@ async fn each_request_can_ask_another_node_and_outlives_the_primary() -> Result<
 }
 
 #[tokio::test]
-async fn a_protected_pod_gets_resources_by_what_its_processor_has_signed() -> Result<()> {
+async fn tee_pod_gets_resources_based_on_attested_claims() -> Result<()> {
     let (_, node, consortium) = open_service("pods-protected").await?;
     let api = node.api(None)?;
     let claims = json!({"x-ms-sevsnpvm-hostdata": "33".repeat(32), "container-nonce-bound": true});

@@ -180,7 +180,7 @@ async fn play(node: &Node, recordings: &BTreeMap<String, Value>, refused: bool) 
 
 #[tokio::test]
 #[ignore = "needs ../shared/testdata/key-broker"]
-async fn recorded_exchanges_are_answered_as_recorded_or_better() -> Result<()> {
+async fn responses_match_recordings_except_intended_differences() -> Result<()> {
     let recordings = recordings()?;
     let (directory, node, consortium) = open_service("pods-recorded").await?;
     // Initially, the policy admits only a different kind of clean room.

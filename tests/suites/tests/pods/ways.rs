@@ -142,7 +142,7 @@ impl Ways {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_clean_room_that_was_refused_consent_gets_nothing_on_any_way() -> Result<()> {
+async fn withdrawn_consent_blocks_every_access_path() -> Result<()> {
     let ways = Ways::prepare().await?;
     let before = ways.walk().await?;
     let denied: Vec<_> = before.iter().filter(|(_, (_, given))| !given).collect();

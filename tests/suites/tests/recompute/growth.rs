@@ -19,7 +19,7 @@ subprocess.run(sys.argv[1:], check=True, stdout=sys.stderr)
 print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss)";
 
 #[tokio::test]
-async fn the_memory_of_an_audit_does_not_grow_with_the_decisions() -> Result<()> {
+async fn audit_memory_does_not_grow_with_decision_count() -> Result<()> {
     let proposals = number("CGS_PROPOSALS", PROPOSALS)?;
     let writes = number("CGS_WRITES", 1)?;
     let (_, mut node, consortium) = open_service("recompute-growth").await?;
@@ -49,7 +49,7 @@ async fn the_memory_of_an_audit_does_not_grow_with_the_decisions() -> Result<()>
 }
 
 #[test]
-fn scripts_of_an_audit_cannot_disturb_each_other() -> Result<()> {
+fn audit_scripts_are_isolated_from_each_other() -> Result<()> {
     let folder = repository().join("tools/audit");
     run(Command::new("node").args(["--test", "."]).current_dir(folder))?
         .succeeded("node --test")

@@ -13,7 +13,7 @@ const SOON: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
 
 #[tokio::test]
-async fn both_audits_agree_on_services_whose_nodes_join_fail_and_are_recovered() -> Result<()> {
+async fn both_audits_accept_node_joins_failures_and_recovery() -> Result<()> {
     let directory = scratch("recompute-network")?;
     let keys = KeyFolder::with_share_holders(&directory.join("keys"), 3)?;
     let refreshing = Settings {

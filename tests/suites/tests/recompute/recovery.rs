@@ -19,7 +19,7 @@ const SERVICE: &str = "public:ccf.gov.service.info";
 const SHARES: &str = "public:ccf.internal.encrypted_submitted_shares";
 
 #[tokio::test]
-async fn a_recovery_is_repeated_from_the_ledger_and_a_forged_one_is_named() -> Result<()> {
+async fn audits_replay_recovery_and_detect_forged_steps() -> Result<()> {
     let directory = scratch("recompute-recovery")?;
     let keys = KeyFolder::with_share_holders(&directory.join("keys"), 3)?;
     let settings = || -> Result<Settings> {

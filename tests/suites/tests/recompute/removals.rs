@@ -10,7 +10,7 @@ const CONTRACTS: &str = "public:contracts";
 const DELETED: &str = "public:cgs.deleted_secrets";
 
 #[tokio::test]
-async fn removals_by_others_are_named() -> Result<()> {
+async fn audit_detects_removal_by_wrong_member() -> Result<()> {
     let directory = scratch("removals")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let mut node = Node::prepare(&directory.join("node"), keys.path(), Settings::on_free_port()?)?;

@@ -96,7 +96,7 @@ const CRATES: [&str; 5] = [
 ];
 
 #[tokio::test]
-async fn both_audits_know_each_table_that_needs_a_decision() -> Result<()> {
+async fn both_audits_guard_every_governed_table() -> Result<()> {
     let (directory, mut node, consortium) = open_service("recompute-tables").await?;
     let api = node.api(Some(consortium.first()))?;
     api.put("/app/contracts/draft", &json!({"data": "x"}))

@@ -12,7 +12,7 @@ const WAITS: &str = "public:cgs.waiting_decisions";
 const DAY: i64 = 86_400;
 
 #[test]
-fn d43_a_removal_after_thirty_days_is_recomputed() -> Result<()> {
+fn d43_removal_after_waiting_period_is_recomputed() -> Result<()> {
     let directory = scratch("recompute-waits")?;
     let archive = repository().join("tests/data/member-removed.tar.xz");
     run(Command::new("tar").arg("xJf").arg(archive).arg("-C").arg(&directory))?.succeeded("tar")?;

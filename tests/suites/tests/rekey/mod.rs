@@ -17,7 +17,7 @@ fn seqno(transaction: &str) -> Result<u64> {
 }
 
 #[tokio::test]
-async fn shares_lead_down_the_chain_over_rekeys_and_resumes() -> Result<()> {
+async fn latest_shares_recover_all_secrets_across_rekeys_and_restarts() -> Result<()> {
     let mut circle = Circle::open("rekey-chain").await?;
     let mut written = vec![circle.write("a").await?];
     circle.pass("trigger_ledger_rekey", Value::Null).await?;
@@ -72,7 +72,7 @@ async fn shares_lead_down_the_chain_over_rekeys_and_resumes() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_removed_share_holder_cannot_decrypt_later_transactions() -> Result<()> {
+async fn removed_share_holder_cannot_decrypt_later_transactions() -> Result<()> {
     let circle = Circle::open("rekey-removal").await?;
     circle.write("before").await?;
     let old = Issued::last(&circle.entries()?)?;
@@ -131,7 +131,7 @@ async fn expect_fresh_shares(circle: &Circle, count: &mut usize, holders: usize,
 }
 
 #[tokio::test]
-async fn shares_are_issued_anew_whenever_holders_or_secrets_change() -> Result<()> {
+async fn shares_are_reissued_when_holders_or_secrets_change() -> Result<()> {
     let mut circle = Circle::found("rekey-shares").await?;
     circle.consortium.activate(&circle.api()?).await?;
     assert!(
@@ -193,7 +193,7 @@ async fn shares_are_issued_anew_whenever_holders_or_secrets_change() -> Result<(
 
 /// Checks how rekey actions combine within a single proposal, whose effects form one transaction.
 #[tokio::test]
-async fn a_proposal_rekeys_once_and_only_an_open_service() -> Result<()> {
+async fn proposal_rekeys_once_and_only_while_service_is_open() -> Result<()> {
     let circle = Circle::found("rekey-once").await?;
     let api = circle.api()?;
     circle.consortium.activate(&api).await?;
@@ -241,7 +241,7 @@ fn writes_chain(entry: &Entry) -> bool {
 
 /// Rekeys and share refreshes run concurrently, each resolved by a different member's vote.
 #[tokio::test]
-async fn shares_that_race_rekeys_unwrap_the_latest_secret() -> Result<()> {
+async fn shares_refreshed_during_rekey_unwrap_latest_secret() -> Result<()> {
     let circle = Circle::open("rekey-race").await?;
     let api = circle.api()?;
     let mut rekeys = 0;
@@ -285,7 +285,7 @@ async fn shares_that_race_rekeys_unwrap_the_latest_secret() -> Result<()> {
 /// The host copies a running node's disk just after a rekey, and runs both copies. They use the same transaction IDs,
 /// in the same view where possible, and each performs its own rekeys.
 #[tokio::test]
-async fn copies_that_rekey_share_no_secret_from_then_on() -> Result<()> {
+async fn forked_copies_share_no_secret_after_rekey() -> Result<()> {
     let mut circle = Circle::open("rekey-copies").await?;
     circle.pass("trigger_ledger_rekey", Value::Null).await?;
     let place = circle.node.directory().with_file_name("copy");
@@ -329,7 +329,7 @@ async fn copies_that_rekey_share_no_secret_from_then_on() -> Result<()> {
 /// Kills the node at random moments during rekeys and writes. Every acknowledged write must remain decryptable through
 /// the chain of ledger secrets, whether or not the interrupted rekey took effect.
 #[tokio::test]
-async fn no_kill_around_a_rekey_loses_a_secret() -> Result<()> {
+async fn kill_during_rekey_loses_no_secret() -> Result<()> {
     let mut circle = Circle::open("rekey-kill").await?;
     let mut dice = Dice::roll()?;
     let mut answered = Vec::new();

@@ -16,7 +16,7 @@ use crate::releases::{CONTRACT, Stage};
 
 /// OpenSSL and Python can enforce RFC 5280 strictly. Python does so by default since version 3.13.
 #[tokio::test]
-async fn strict_verifiers_accept_the_certificates_of_clean_rooms() -> Result<()> {
+async fn strict_verifiers_accept_clean_room_certificates() -> Result<()> {
     let stage = Stage::set("releases-authority").await?;
     stage.vote("enable_ca", &json!({"contractId": CONTRACT})).await?;
     let path = |rest: &str| format!("/app/contracts/{CONTRACT}/ca/{rest}");

@@ -67,7 +67,7 @@ async fn renew(stage: &Stage, parties: &Value, sidecar: &Sidecar) -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn both_audits_name_a_forged_sum() -> Result<()> {
+async fn both_audits_detect_forged_budget_total() -> Result<()> {
     let mut stage = Stage::set("releases-budgets").await?;
     let [ada, birch, _] = &stage.consortium.members[..] else {
         return Err("there are three members".into());

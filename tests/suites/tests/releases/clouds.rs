@@ -67,7 +67,7 @@ impl Stage {
 /// Each cloud caches the issuer's keys. No cloud ever rejects a clean room, because the next key is published before it
 /// is used for signing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn d23_clean_rooms_sign_in_to_three_clouds_through_a_rotation() -> Result<()> {
+async fn d23_clean_rooms_sign_in_to_three_clouds_across_key_rotation() -> Result<()> {
     let stage = Stage::set("releases-clouds").await?;
     stage.vote("enable_oidc_issuer", &json!({"kid": "key"})).await?;
     stage

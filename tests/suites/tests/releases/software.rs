@@ -157,7 +157,7 @@ impl Scene {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn software_is_admitted_by_its_maker_until_a_party_stops_it() -> Result<()> {
+async fn publisher_signed_software_is_admitted_until_party_blocks_it() -> Result<()> {
     let mut scene = Scene::set().await?;
     // The policy still admits software by digest, so a clean room need not disclose that it runs version 9. Withdrawing
     // by version number alone therefore fails.

@@ -55,7 +55,7 @@ async fn ask(room: &CleanRoom, api: &Api, contract: &str, secret: &str) -> Resul
 }
 
 #[tokio::test]
-async fn terms_are_enforced_from_the_draft_to_the_renewal() -> Result<()> {
+async fn terms_are_enforced_from_draft_to_renewal() -> Result<()> {
     let mut stage = Stage::set("releases-terms").await?;
     let anybody = stage.node.api(None)?;
     let consortium = &stage.consortium;
@@ -120,7 +120,7 @@ fn in_seconds(seconds: u64) -> Result<String> {
 
 /// A key release can be retried if its response is lost, and a replacement workload can be scheduled for a later date.
 #[tokio::test]
-async fn releases_are_repeated_and_programs_replaced_at_their_date() -> Result<()> {
+async fn releases_can_be_retried_and_workloads_replaced_on_schedule() -> Result<()> {
     let mut stage = Stage::set("releases-dates").await?;
     let anybody = stage.node.api(None)?;
     let consortium = &stage.consortium;

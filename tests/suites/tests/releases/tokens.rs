@@ -44,7 +44,7 @@ impl Stage {
 
 /// Checks discovery, keys and tokens from the relying parties' point of view before, during and after a key rotation.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn d23_relying_parties_verify_tokens_through_a_rotation() -> Result<()> {
+async fn d23_relying_parties_verify_tokens_across_key_rotation() -> Result<()> {
     let stage = Stage::set("releases-tokens").await?;
     stage.vote("enable_oidc_issuer", &json!({"kid": "key"})).await?;
     stage
@@ -88,7 +88,7 @@ async fn refuse_what_is_not_theirs(stage: &Stage, token: &str) -> Result<()> {
 
 /// A maximum token lifetime set by vote applies from the next token onwards (D24).
 #[tokio::test]
-async fn d24_a_vote_bounds_how_long_tokens_are_valid() -> Result<()> {
+async fn d24_vote_limits_token_lifetime() -> Result<()> {
     let stage = Stage::set("releases-lifetime").await?;
     stage.vote("enable_oidc_issuer", &json!({"kid": "key"})).await?;
     stage

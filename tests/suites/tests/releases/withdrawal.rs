@@ -89,7 +89,7 @@ fn seqno(transaction: Option<&str>) -> Result<u64> {
 
 /// No key release has a later transaction than the withdrawal. Every release is listed and has a receipt.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn d33_a_withdrawal_ends_all_releases_at_once() -> Result<()> {
+async fn d33_consent_withdrawal_stops_all_releases_immediately() -> Result<()> {
     let stage = Stage::set("releases-withdrawal").await?;
     let member = stage.node.api(Some(stage.consortium.first()))?;
     let path = format!("/app/contracts/{CONTRACT}/secrets/data");

@@ -159,7 +159,7 @@ impl Stage {
 }
 
 #[tokio::test]
-async fn results_leave_after_their_approval_and_sealed_texts_never() -> Result<()> {
+async fn results_need_approval_and_sealed_text_never_leaks() -> Result<()> {
     let mut stage = Stage::set("results").await?;
     stage.agree().await?;
     let room = Sidecar::start(&stage.node, "room", &["--contract", CONTRACT])?;

@@ -128,7 +128,7 @@ pub fn read_files(directory: &Path, places: &mut BTreeMap<String, Vec<u8>>) -> R
 }
 
 #[test]
-fn a_secret_is_found_in_every_form() {
+fn secret_is_found_in_every_encoding() {
     let secret = b"a secret that is long enough?>~";
     let mut canaries = Canaries::new();
     canaries.add("it", secret);

@@ -190,7 +190,7 @@ async fn public_answers(world: &World, proposals: &[String]) -> Result<Vec<u8>> 
 }
 
 #[tokio::test]
-async fn names_and_addresses_are_not_public_and_go_with_the_person() -> Result<()> {
+async fn personal_data_is_not_public_and_is_deleted_with_person() -> Result<()> {
     let directory = scratch("secrecy-people")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let settings = || {

@@ -15,7 +15,7 @@ fn ask(profiles: &Path, arguments: &[&str]) -> Result<Value> {
 }
 
 #[tokio::test]
-async fn a_clean_room_opens_the_data_of_a_member_by_their_name() -> Result<()> {
+async fn clean_room_opens_member_data_by_name() -> Result<()> {
     let world = World::start("sidecar-data").await?;
     let home = world.node.directory().join("owner");
     fs::create_dir_all(home.join("patients/2025"))?;
@@ -117,7 +117,7 @@ fn part(sidecar: &Sidecar, path: &str, range: &str) -> Result<(u16, Option<Strin
 }
 
 #[tokio::test]
-async fn d52_a_program_gets_the_granted_version_in_parts_or_an_error_that_says_what_differs() -> Result<()> {
+async fn d52_sidecar_serves_granted_version_in_ranges_or_explains_mismatch() -> Result<()> {
     let world = World::start("sidecar-versions").await?;
     let home = world.node.directory().join("owner");
     fs::create_dir_all(home.join("store"))?;

@@ -10,7 +10,7 @@ use super::{CONTRACT, place::Sidecar};
 const FAILOVER_LIMIT: Duration = Duration::from_secs(5);
 
 #[tokio::test]
-async fn a_clean_room_goes_on_when_the_node_of_its_settings_dies() -> Result<()> {
+async fn sidecar_fails_over_when_configured_node_dies() -> Result<()> {
     let directory = scratch("sidecar-living-nodes")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let mut first = Node::prepare(&directory.join("node"), keys.path(), Settings::on_free_port()?)?;

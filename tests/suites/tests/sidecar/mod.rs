@@ -29,7 +29,7 @@ fn check(got: &Value, area: &str, exchange: &str) -> Result<()> {
 }
 
 #[tokio::test]
-async fn every_route_answers_as_recorded() -> Result<()> {
+async fn every_sidecar_route_matches_recorded_response() -> Result<()> {
     let world = World::start("sidecar-routes").await?;
     let stored = world
         .member()?
@@ -173,7 +173,7 @@ async fn issued_tokens_and_certificates_verify_with_other_tools() -> Result<()> 
 }
 
 #[tokio::test]
-async fn events_and_delegates_are_recorded_as_they_are_sent() -> Result<()> {
+async fn events_and_delegates_are_recorded_as_sent() -> Result<()> {
     let world = World::start("sidecar-events").await?;
     // Specify the contract in each request instead of in the sidecar's settings.
     let sidecar = Sidecar::start(&world.node, "sidecar", &[])?;
@@ -220,7 +220,7 @@ async fn events_and_delegates_are_recorded_as_they_are_sent() -> Result<()> {
 }
 
 #[tokio::test]
-async fn members_see_what_a_clean_room_has_delegated() -> Result<()> {
+async fn members_can_see_policies_delegated_by_clean_room() -> Result<()> {
     let world = World::start("sidecar-delegated").await?;
     let sidecar = Sidecar::start(&world.node, "sidecar", &CONTRACT)?;
     let other = "00".repeat(32);
@@ -319,7 +319,7 @@ async fn tokens_identify_users() -> Result<()> {
 /// Discovers the service certificate from a node without evidence. This is only allowed when the expected host data
 /// belongs to the allow-all policy.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_certificate_of_the_service_is_found_out() -> Result<()> {
+async fn sidecar_discovers_service_certificate() -> Result<()> {
     let world = World::start("sidecar-discovery").await?;
     let certificate = std::fs::read_to_string(world.node.service_certificate())?;
     let payload =
@@ -345,7 +345,7 @@ async fn the_certificate_of_the_service_is_found_out() -> Result<()> {
 /// Mocks the local attestation agent with real recorded evidence. Every check passes except that the evidence must bind
 /// the nonce, which only real hardware can satisfy.
 #[tokio::test(flavor = "multi_thread")]
-async fn d28_evidence_is_fresh_where_a_policy_demands_it() -> Result<()> {
+async fn d28_evidence_must_bind_nonce_when_policy_requires_it() -> Result<()> {
     let world = World::start("sidecar-fresh").await?;
     world.allow("snp-caci", &json!({"container-nonce-bound": true})).await?;
     world.allow("snp-cvm", &json!({"machine-nonce-bound": true})).await?;
@@ -396,7 +396,7 @@ async fn d28_evidence_is_fresh_where_a_policy_demands_it() -> Result<()> {
 
 /// Other programs in a clean room treat an open port as a readiness signal, and do not retry their request.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_port_opens_when_there_is_evidence_and_the_service_answers() -> Result<()> {
+async fn port_opens_only_when_evidence_and_service_are_available() -> Result<()> {
     let mut world = World::start("sidecar-late").await?;
     let agent = suites::reserve_port()?;
     let ports = [
@@ -429,7 +429,7 @@ async fn the_port_opens_when_there_is_evidence_and_the_service_answers() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kata_guests_have_their_evidence_at_a_port_of_their_own() -> Result<()> {
+async fn kata_guest_evidence_is_fetched_from_separate_port() -> Result<()> {
     let world = World::start("sidecar-kata").await?;
     let guest = Near::answering(&json!({"report": "AA=="})).await?;
     let ports = [
@@ -516,7 +516,7 @@ fn empty_environment_variables_are_ignored() -> Result<()> {
 
 /// Uses a node with real evidence whose private key is public.
 #[tokio::test]
-async fn nodes_prove_themselves_before_a_clean_room_sends_anything() -> Result<()> {
+async fn sidecar_verifies_node_evidence_before_sending_requests() -> Result<()> {
     let directory = scratch("sidecar-nodes")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let file = repository().join("tests/data/attestation/caci/signing/attestation.json");

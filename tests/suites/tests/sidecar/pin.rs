@@ -14,7 +14,7 @@ use super::{CONTRACT, place::Sidecar};
 
 /// A clean room starts with an empty disk, so its pinned receipt is its only record of the service's previous state.
 #[tokio::test]
-async fn d31_a_service_that_was_put_back_gets_no_clean_room() -> Result<()> {
+async fn d31_sidecar_with_pin_rejects_rolled_back_service() -> Result<()> {
     let mut world = World::start("sidecar-pin").await?;
     world.node.stop().await?;
     let yesterday = world.node.directory().with_file_name("yesterday");
@@ -55,7 +55,7 @@ async fn d31_a_service_that_was_put_back_gets_no_clean_room() -> Result<()> {
 /// The restored disk is newer than the pinned receipt, so the pin cannot reveal the rollback. The last response that
 /// the clean room received does reveal it, whether the restored service continues in a known view or a new one.
 #[tokio::test]
-async fn d31_a_running_clean_room_detects_a_rollback_after_its_pin() -> Result<()> {
+async fn d31_running_sidecar_detects_rollback_newer_than_its_pin() -> Result<()> {
     for starts in [1, 2] {
         let mut world = World::start("sidecar-lost").await?;
         let sidecar = Sidecar::start(&world.node, "sidecar", &CONTRACT)?;
@@ -91,7 +91,7 @@ async fn d31_a_running_clean_room_detects_a_rollback_after_its_pin() -> Result<(
 /// The operator can make the service unresponsive. The sidecar must still export its pinned receipt for the next clean
 /// room.
 #[tokio::test]
-async fn d31_a_silent_service_keeps_no_clean_room_from_handing_on_its_pin() -> Result<()> {
+async fn d31_sidecar_exports_pin_when_service_is_unresponsive() -> Result<()> {
     let world = World::start("sidecar-silent").await?;
     let (code, pin) = Sidecar::start(&world.node, "first", &CONTRACT)?.stop()?;
     assert_eq!(code, 0);

@@ -193,7 +193,7 @@ fn words(entry: &Value) -> impl Iterator<Item = &str> {
 
 #[tokio::test]
 #[ignore = "needs bubblewrap, user namespaces"]
-async fn a_generated_clean_room_runs_from_its_files() -> Result<()> {
+async fn generated_clean_room_runs_from_its_deployment_files() -> Result<()> {
     let bwrap = PathBuf::from(std::env::var_os("CGS_BWRAP").ok_or("CGS_BWRAP is not set")?);
     let (directory, node, consortium) = open_service("sidecar-small").await?;
     let place = directory.join("room");

@@ -55,7 +55,7 @@ impl Drop for Running {
 }
 
 #[test]
-fn images_of_the_same_binary_are_equal() {
+fn images_of_same_binary_are_identical() {
     let directory = Temporary::new("equal-images");
     let images = ["one.tar", "other.tar"].map(|name| directory.0.join(name));
     for image in &images {
@@ -89,7 +89,7 @@ fn wheel(directory: &Path, name: &str, files: &[(&str, &str)]) -> PathBuf {
 /// Neither the order of files in a wheel nor compiled bytecode may change the image.
 #[test]
 #[ignore = "needs Debian's Python"]
-fn the_image_that_answers_depends_on_its_packages_alone() {
+fn query_engine_image_depends_only_on_package_contents() {
     let version = answers::version().unwrap();
     let directory = Temporary::new("answers-image");
     let module = ("library/__init__.py", "answer = 42");
@@ -160,7 +160,7 @@ fn query_engine_image_runs_its_entry_point() {
 }
 
 #[test]
-fn scanners_know_the_distribution_of_the_packages() {
+fn image_identifies_distribution_for_scanners() {
     let file = |name: &str, release: &str| release_file(&(name.into(), release.into()));
     assert_eq!(file("debian", "12"), Some(("etc/debian_version", "12\n".into())));
     assert_eq!(
@@ -261,7 +261,7 @@ fn unpacked(kind: Binary, binary: &Path, umoci: &Path, directory: &Path) -> Path
 
 #[test]
 #[ignore = "needs CGS_BIN, CGS_NODE_BIN, CGS_SIDECAR_BIN, bubblewrap, umoci, user namespaces"]
-fn an_unpacked_image_runs_a_node_on_a_read_only_root() {
+fn unpacked_image_runs_node_on_read_only_root() {
     let tools = ["CGS_BIN", bubblewrap::VARIABLE, UMOCI];
     let [binary, bwrap, umoci] = tools.map(|tool| PathBuf::from(std::env::var_os(tool).expect(tool)));
     let directory = Temporary::new("unpacked-image");

@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_sequence_of_a_deployment_is_recognized() {
+    fn only_deploy_proposal_sequence_is_recognised() {
         let constitution = json!({"name": "set_constitution", "args": {"constitution": "text"}});
         let options = json!({"name": "set_js_runtime_options", "args": limits()});
         let next = |begun: Option<Deployment>, service: &str, action: &Value| {

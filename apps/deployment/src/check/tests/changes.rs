@@ -125,7 +125,7 @@ const PROGRAM: &str = "tuner@sha256:fc7a2965fb8ca464e96c1816374803096712abaec3f9
 const SKR: &str = "skr@sha256:a641bf1954b7b9afabca34a2e33369400c102268334980442ac3b1abcb7877f6";
 
 #[test]
-fn changed_programs_are_named() {
+fn workload_changes_are_reported() {
     let it = Original::generate();
     it.wrong("backingResource.id", |new| {
         program(new, "tuner@sha256:fc7a", "tuner@sha256:0000")
@@ -149,7 +149,7 @@ fn changed_programs_are_named() {
 }
 
 #[test]
-fn changed_images_are_named() {
+fn image_changes_are_reported() {
     let it = Original::generate();
     it.wrong("a different image", |new| {
         template(new, "skr@sha256:a641", "skr@sha256:0000")
@@ -167,7 +167,7 @@ fn changed_images_are_named() {
 }
 
 #[test]
-fn changed_containers_are_named() {
+fn container_changes_are_reported() {
     let it = Original::generate();
     it.wrong("the contract does not require this container", |new| {
         let mut more = group(new)["containers"][0].clone();
@@ -203,7 +203,7 @@ fn changed_containers_are_named() {
 }
 
 #[test]
-fn changed_data_are_named() {
+fn data_source_changes_are_reported() {
     let it = Original::generate();
     it.wrong("AZURE_STORAGE_BLOB_ENDPOINT", |new| {
         both(new, "https://adastore.blob", "https://evil.blob")
@@ -228,7 +228,7 @@ fn changed_data_are_named() {
 }
 
 #[test]
-fn changed_networks_are_named() {
+fn network_changes_are_reported() {
     let it = Original::generate();
     it.wrong("198.51.100.7", |new| both(new, "192.0.2.17", "198.51.100.7"));
     it.wrong("ALLOW_HTTP_OUTBOUND_ACCESS", |new| {
@@ -255,7 +255,7 @@ fn changed_networks_are_named() {
 }
 
 #[test]
-fn another_service_is_named() {
+fn different_service_is_reported() {
     let it = Original::generate();
     let other = STANDARD.encode(generate_service_certificate().to_pem());
     let own = container(&mut it.proposal.clone(), "ccr-governance")["environmentVariables"][2]["value"].clone();
@@ -277,7 +277,7 @@ fn another_service_is_named() {
 }
 
 #[test]
-fn container_policies_that_protect_nothing_are_named() {
+fn ineffective_container_policies_are_reported() {
     let it = Original::generate();
     let allow_all = "package policy\n\napi_svn := \"0.10.0\"\nmount_overlay := {\"allowed\": true}\n\
                      create_container := {\"allowed\": true, \"env_list\": null}\n";
@@ -311,7 +311,7 @@ fn container_policies_that_protect_nothing_are_named() {
 }
 
 #[test]
-fn entries_that_allow_more_are_named() {
+fn overly_permissive_policy_entries_are_reported() {
     let it = Original::generate();
     it.wrong("start it undetected", |new| {
         entries(new, |entries| {
@@ -358,7 +358,7 @@ fn entries_that_allow_more_are_named() {
 }
 
 #[test]
-fn variables_that_the_operator_could_set_are_named() {
+fn operator_controlled_variables_are_reported() {
     let it = Original::generate();
     let add = |new: &mut Proposal, pattern: &str, strategy: &str| {
         entry(new, "skr", |entry| {
@@ -400,7 +400,7 @@ fn variables_that_the_operator_could_set_are_named() {
 }
 
 #[test]
-fn changed_admissions_are_named() {
+fn attestation_policy_changes_are_reported() {
     const HOST_DATA: &str = "x-ms-sevsnpvm-hostdata";
     let it = Original::generate();
     let other = json!("ab".repeat(32));
@@ -428,7 +428,7 @@ fn changed_admissions_are_named() {
 }
 
 #[test]
-fn changed_groups_are_named() {
+fn container_group_changes_are_reported() {
     let it = Original::generate();
     it.wrong("sku", |new| group(new)["sku"] = json!("Standard"));
     it.wrong("also deploys", |new| {

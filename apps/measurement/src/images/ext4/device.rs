@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn the_root_is_that_of_the_whole_image() {
+    fn streamed_root_hash_matches_whole_image_hash() {
         for blocks in [1, 127, 128, 129, 128 * 128 + 1] {
             let image: Vec<u8> = (0..blocks)
                 .flat_map(|at: u32| at.to_le_bytes().repeat(BLOCK / 4))
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_has_a_maximum_size() {
+    fn image_size_is_limited_to_128_gib() {
         let mut device = Device::new();
         device.groups = vec![Digest::default(); MAX_BLOCKS as usize / DIGESTS];
         assert!(device.write(&[0; BLOCK]).unwrap_err().to_string().contains("128 GiB"));

@@ -292,7 +292,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn groups_are_few_and_then_small() {
+    fn layout_minimises_group_count_then_inodes_per_group() {
         assert_eq!(Groups::best(20, 11), Groups { number: 1, inodes: 16 });
         assert_eq!(Groups::best(20, 17), Groups { number: 1, inodes: 32 });
         assert_eq!(Groups::best(40_000, 11), Groups { number: 2, inodes: 16 });

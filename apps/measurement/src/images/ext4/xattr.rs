@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn attributes_go_to_the_inode_while_they_fit() {
+    fn attributes_are_stored_in_inode_while_they_fit() {
         let placed = place(&[("security.capability", 20), ("user.big", 60), ("user.small", 4)]).unwrap();
         let names = |list: &[Attribute]| list.iter().map(|one| one.name.clone()).collect::<Vec<_>>();
         assert_eq!(names(&placed.inode), [b"capability".to_vec(), b"small".to_vec()]);
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn attributes_without_a_place_are_refused() {
+    fn oversized_invalid_and_excess_attributes_are_rejected() {
         assert!(place(&[("user.a", 4056)]).unwrap_err().contains("user.a"));
         assert!(place(&[("", 1)]).unwrap_err().contains("name"));
         assert!(place(&[(&"n".repeat(256), 1)]).unwrap_err().contains("name"));
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_name_ends_what_is_read_again() {
+    fn empty_attribute_name_ends_read_back() {
         let placed = place(&[("security.x", 1), ("system.posix_acl_access", 4), ("user.y", 1)]).unwrap();
         assert_eq!(placed.kept().into_keys().collect::<Vec<_>>(), [b"security.x".to_vec()]);
     }

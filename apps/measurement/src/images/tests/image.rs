@@ -79,7 +79,7 @@ fn read(file: &Path, name: Option<&str>) -> Result<Image, String> {
 }
 
 #[test]
-fn an_oci_layout_is_read_as_an_archive_and_as_a_directory() {
+fn oci_layout_is_read_from_archive_and_directory() {
     let place = tempfile::tempdir().unwrap();
     let mut layout = Layout::default();
     let config =
@@ -124,7 +124,7 @@ fn an_oci_layout_is_read_as_an_archive_and_as_a_directory() {
 }
 
 #[test]
-fn an_archive_of_docker_save_is_read() {
+fn docker_save_archive_is_read() {
     let place = tempfile::tempdir().unwrap();
     let file = place.path().join("saved.tar");
     let layer = archive(&[Entry::file("a", b"1")]);
@@ -172,7 +172,7 @@ fn an_archive_of_docker_save_is_read() {
 /// `docker save` omits an image from `index.json` if it is saved by digest, and the manifests written by Docker 25.0.0
 /// list no layers.
 #[test]
-fn archives_of_docker_with_an_incomplete_index_are_read() {
+fn docker_archive_with_incomplete_index_is_read() {
     let place = tempfile::tempdir().unwrap();
     let file = place.path().join("saved.tar");
     let layers = layers();
@@ -222,7 +222,7 @@ fn archives_of_docker_with_an_incomplete_index_are_read() {
 
 /// With the containerd image store, Docker saves images in the same form as the registry stores them.
 #[test]
-fn archives_of_docker_with_containerd_s_store_are_read() {
+fn docker_archive_from_containerd_store_is_read() {
     let place = tempfile::tempdir().unwrap();
     let file = place.path().join("saved.tar");
     let layers = layers();
@@ -269,7 +269,7 @@ fn archives_of_docker_with_containerd_s_store_are_read() {
 }
 
 #[test]
-fn layers_in_several_frames_of_zstd_are_measured() {
+fn multi_frame_zstd_layer_is_measured() {
     let layer = archive(&[Entry::file("a", &vec![7; 300_000])]);
     let (start, end) = layer.split_at(1000);
     let table = [&[0x5e, 0x2a, 0x4d, 0x18, 3, 0, 0, 0][..], b"toc"].concat();
@@ -291,7 +291,7 @@ fn layers_in_several_frames_of_zstd_are_measured() {
 }
 
 #[test]
-fn changed_and_ambiguous_images_are_refused() {
+fn modified_and_ambiguous_images_are_rejected() {
     let place = tempfile::tempdir().unwrap();
     let directory = place.path().join("image");
     let mut layout = Layout::default();
@@ -326,7 +326,7 @@ fn changed_and_ambiguous_images_are_refused() {
 }
 
 #[test]
-fn files_that_are_no_images_are_refused_with_the_remedy() {
+fn non_image_files_are_rejected_with_hint() {
     let place = tempfile::tempdir().unwrap();
     let file = place.path().join("x");
     let write = |bytes: &[u8]| {

@@ -22,7 +22,7 @@ fn refusal(entries: &[Entry]) -> String {
 }
 
 #[test]
-fn hashes_are_those_of_the_reference() {
+fn root_hashes_match_reference_implementation() {
     let list = std::fs::read_to_string(samples().join("root-hashes.txt")).unwrap();
     let mut compared = 0;
     for (hash, name) in list
@@ -39,7 +39,7 @@ fn hashes_are_those_of_the_reference() {
 }
 
 #[test]
-fn compression_changes_nothing() {
+fn compression_does_not_affect_measurement() {
     let plain = std::fs::read(samples().join("sizes.tar")).unwrap();
     let mut packed = GzEncoder::new(Vec::new(), Compression::fast());
     packed.write_all(&plain).unwrap();
@@ -54,7 +54,7 @@ fn compression_changes_nothing() {
 }
 
 #[test]
-fn every_change_changes_the_hash() {
+fn any_layer_change_alters_root_hash() {
     let base = of(&[Entry::file("a", b"1"), Entry::of(b'5', "d", "")])
         .unwrap()
         .root_hash;
@@ -75,7 +75,7 @@ fn every_change_changes_the_hash() {
 }
 
 #[test]
-fn long_names_are_the_same_in_all_formats() {
+fn long_names_measure_equally_in_all_tar_formats() {
     let long = format!("{}/{}", "d".repeat(90), "n".repeat(90));
     let records = record("path", long.as_bytes());
     let pax = [
@@ -99,7 +99,7 @@ fn long_names_are_the_same_in_all_formats() {
 }
 
 #[test]
-fn attributes_in_blocks_of_their_own_can_come_again() {
+fn xattrs_in_separate_block_can_be_overwritten() {
     let big = record("SCHILY.xattr.user.big", &[7; 200]);
     let other = record("SCHILY.xattr.user.big", &[8; 200]);
     let set = |records: &[u8]| {
@@ -127,7 +127,7 @@ fn attributes_in_blocks_of_their_own_can_come_again() {
 }
 
 #[test]
-fn entries_without_a_place_are_refused_by_name() {
+fn conflicting_entries_are_rejected_by_name() {
     let file = || Entry::file("a", b"1");
     for (entries, part) in [
         (vec![file(), file()], "\"a\": a non-empty file appears more than once"),
@@ -169,7 +169,7 @@ fn entries_without_a_place_are_refused_by_name() {
 }
 
 #[test]
-fn names_and_paths_are_bounded() {
+fn overlong_names_and_paths_are_rejected() {
     for (path, part) in [
         ("n".repeat(256), "longer than 255"),
         ("d/".repeat(3000), "longer than 4096"),
@@ -187,7 +187,7 @@ fn names_and_paths_are_bounded() {
 }
 
 #[test]
-fn damaged_archives_are_refused_with_the_place() {
+fn corrupt_archive_error_reports_location() {
     let good = archive(&[Entry::file("a", &[1; 1000]), Entry::file("b", b"")]);
     assert!(measure(&*good).is_ok());
     let mut wrong = good.clone();
@@ -247,7 +247,7 @@ impl Read for Endless {
 }
 
 #[test]
-fn a_layer_with_endless_entries_is_refused() {
+fn layer_with_endless_entries_is_rejected() {
     let error = measure(Endless(0, Vec::new())).unwrap_err().to_string();
     assert!(error.contains("too large: more than 1000000 files"), "{error}");
 }

@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_claim_is_marked_in_its_line() {
+    fn changed_claim_is_marked_in_its_line() {
         let [one, other] = ["ab", "cd"].map(|digits| json!([digits.repeat(32)]));
         let claims =
             |host_data: &Value| json!({"x-ms-sevsnpvm-hostdata": host_data, "x-ms-sevsnpvm-is-debuggable": false});
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_first_policy_is_not_marked_and_a_removed_claim_is() {
+    fn first_policy_is_unmarked_and_removed_claim_is_marked() {
         let claims = json!({"x-ms-sevsnpvm-is-debuggable": false});
         let first = part(&json!({}), &claims).unwrap();
         assert!(
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn another_way_in_is_not_told_as_one_more_condition() {
+    fn added_evidence_kind_is_shown_as_alternative() {
         let before = json!({"x-ms-sevsnpvm-hostdata": ["ab".repeat(32)]});
         let mut after = before.clone();
         after["oid"] = json!(["u"]);

@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn what_differs_from_a_rejected_proposal_is_marked() {
+    fn differences_from_rejected_proposal_are_marked() {
         let parts = compared_with(&[option("a", "enabled")], &[option("a", "disabled")]);
         assert!(parts[0].body.0.contains("<ins>") && parts[0].body.0.contains("/ui/proposals/ab"));
         assert!(parts[0].note.starts_with("Differences from the rejected proposal"));
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn proposals_are_about_the_same_by_action_and_subject() {
+    fn proposals_match_by_action_and_subject() {
         let before = [option("a", "enabled"), option("b", "enabled")];
         let now = [option("b", "disabled"), option("a", "enabled")];
         assert_eq!(subjects(&others(&before)), subjects(&others(&now)));

@@ -274,7 +274,7 @@ mod tests {
     const DIGEST: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
     #[test]
-    fn the_clean_room_for_answers_is_one_choice() {
+    fn query_engine_deployment_is_generated_from_release() {
         let image = json!({
             "digests": [format!("sha256:{DIGEST}")], "layers": [DIGEST], "command": ["/usr/bin/cgs"], "variables": [],
             "workingDir": "/", "user": "65532:65532",
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_recognised_by_their_content() {
+    fn uploaded_files_are_recognised_by_content() {
         let mut chosen = Chosen::default();
         assert!(chosen.add("b.json", br#"{"resources": []}"#).is_ok());
         assert!(chosen.template.is_some());
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_is_proposed_as_its_file_says() {
+    fn policy_file_determines_proposed_change() {
         let present = json!({HOST_DATA: ["aa"], "x-ms-sevsnpvm-is-debuggable": [false]});
         let generated = json!({HOST_DATA: "bb", "x-ms-sevsnpvm-is-debuggable": false});
         let file = |change: &str| json!({"type": change, "policyType": "snp-caci", "claims": generated});
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn a_first_policy_names_the_machine_below_the_containers() {
+    fn first_policy_includes_uvm_endorsement_claims() {
         let first = changes(&[json!({HOST_DATA: ["aa"]})], &json!({}));
         assert_eq!(first[0][2].as_object().unwrap().len(), 4);
     }

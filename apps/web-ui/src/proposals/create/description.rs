@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn words_follow_the_arguments() {
+    fn description_depends_on_arguments() {
         let all = |name: &str, arguments: Value| {
             let words = words(name, &arguments, &[]);
             format!("{:?} {:?} {:?}", words.follows, words.warnings, words.facts)
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_decided_proposal_keeps_what_was_signed() {
+    fn decided_proposal_keeps_only_signed_values() {
         let members = [member("a", "ada", "")];
         let data = json!({"member_id": "a", "member_data": {"identifier": "Ada Hospital"}});
         let past = words("set_member_data", &data, &members).of_past();

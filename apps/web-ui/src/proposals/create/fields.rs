@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_no_key_is_named() {
+    fn error_identifies_file_that_is_not_key() {
         let file = |content: &'static str| Fields {
             texts: Vec::new(),
             files: vec![File::new("file", "ada.pem", content.as_bytes())],
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_for_a_terminal_are_left_out() {
+    fn error_omits_terminal_commands() {
         let sealed = "-----BEGIN EC PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00\n\nAAAA\n-----END EC \
                       PRIVATE KEY-----\n";
         let read = KeyFile::read(Path::new("a b.pem"), sealed.as_bytes(), &|| Err(String::new()));

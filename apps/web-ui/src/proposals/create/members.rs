@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn the_certificate_of_another_member_is_refused() {
+    fn certificate_of_another_member_is_rejected() {
         let known = json!({
             "memberId": "a", "certificate": "", "memberData": {"identifier": "uni"}, "publicEncryptionKey": "key",
             "recoveryRole": "Participant", "status": "Active",
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn the_data_of_a_member_survives_its_form() {
+    fn member_data_round_trips_through_form() {
         for data in [
             json!({"identifier": "uni", "isOperator": true, "cgsRoles": {"cgsOperator": "true"}}),
             json!({"name": "uni", "tenantId": "t"}),
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invitation_gets_an_id_of_its_own() {
+    fn new_invitation_gets_unique_id() {
         let known = json!([{"invitationId": "analyst", "status": "Open"}]);
         let known: Vec<UserInvitation> = serde_json::from_value(known).unwrap();
         assert!(why(new_id("analyst", &known)).contains("Choose another role"));

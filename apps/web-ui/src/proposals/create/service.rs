@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_address_of_an_issuer_is_checked() {
+    fn issuer_url_is_validated() {
         assert_eq!(
             check_address("https://login.example:8443/tenant").ok(),
             Some("login.example:8443")
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn certificates_are_valid_from_now_on() {
+    fn certificate_validity_starts_now() {
         let from = from_now()["valid_from"].as_str().unwrap().to_owned();
         assert_eq!((from.len(), from.ends_with('Z')), (13, true), "{from}");
         assert!(from.starts_with(&Timestamp::now().strftime("%y").to_string()), "{from}");

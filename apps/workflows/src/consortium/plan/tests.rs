@@ -189,7 +189,7 @@ fn step<'a>(plan: &'a Plan, name: &str) -> &'a Step {
 }
 
 #[test]
-fn what_needs_another_decision_waits() {
+fn entries_wait_for_their_prerequisites() {
     let mut present = empty();
     let wanted = sample();
     let plan = Plan::new(&wanted, &[], &present);
@@ -205,7 +205,7 @@ fn what_needs_another_decision_waits() {
 }
 
 #[test]
-fn what_is_missing_in_the_text_stays() {
+fn items_missing_from_file_are_left_in_place() {
     let mut present = empty();
     present.apply(&sample());
     let plan = Plan::new(&Consortium::default(), &[], &present);
@@ -218,7 +218,7 @@ fn what_is_missing_in_the_text_stays() {
 }
 
 #[test]
-fn accepted_terms_are_extended_and_nothing_else() {
+fn accepted_terms_can_only_be_extended() {
     let mut present = empty();
     let mut wanted = sample();
     present.apply(&wanted);
@@ -248,7 +248,7 @@ fn accepted_terms_are_extended_and_nothing_else() {
 }
 
 #[test]
-fn another_policy_replaces_the_whole_one() {
+fn changed_policy_replaces_whole_policy() {
     let mut present = empty();
     let mut wanted = sample();
     present.apply(&wanted);
@@ -261,7 +261,7 @@ fn another_policy_replaces_the_whole_one() {
 }
 
 #[test]
-fn what_members_have_ended_does_not_come_back_by_itself() {
+fn rejected_or_undone_entries_are_not_proposed_again() {
     let mut present = empty();
     let mut wanted = sample();
     present.apply(&wanted);
@@ -309,7 +309,7 @@ fn what_members_have_ended_does_not_come_back_by_itself() {
 }
 
 #[test]
-fn only_proposals_with_the_effect_of_the_entry_count_as_its_own() {
+fn only_proposals_with_identical_effect_match_entry() {
     let mut present = empty();
     let mut wanted = sample();
     present.apply(&wanted);
@@ -365,7 +365,7 @@ fn with_open(wanted: &Consortium, present: &Present, name: &str, actions: &[Acti
 }
 
 #[test]
-fn a_proposal_without_the_audiences_blocks_the_issuer() {
+fn proposal_without_audiences_blocks_issuer() {
     let (wanted, present, name) = (sample(), empty(), "https://login.example");
     let own = entry(&Plan::new(&wanted, &[], &present), name).actions.clone();
     assert_eq!(
@@ -386,7 +386,7 @@ fn a_proposal_without_the_audiences_blocks_the_issuer() {
 }
 
 #[test]
-fn issuers_with_one_bundle_do_not_block_each_other() {
+fn issuers_sharing_bundle_do_not_block_each_other() {
     let (mut wanted, mut present) = (sample(), empty());
     wanted.issuers.push(WantedIssuer {
         url: "https://other.example".into(),
@@ -403,7 +403,7 @@ fn issuers_with_one_bundle_do_not_block_each_other() {
 }
 
 #[test]
-fn a_policy_in_several_actions_is_compared_by_its_effect() {
+fn multi_action_policy_is_compared_by_effect() {
     let (mut wanted, mut present) = (sample(), empty());
     present.apply(&wanted);
     let claims = record(json!({HOST_DATA: ["bb"], "oid": ["user"]}));
@@ -447,7 +447,7 @@ fn a_policy_in_several_actions_is_compared_by_its_effect() {
 }
 
 #[test]
-fn the_number_covers_every_replaced_value() {
+fn plan_number_covers_every_replaced_value() {
     let (mut wanted, mut present) = (sample(), empty());
     present.apply(&wanted);
     wanted.recovery_threshold = Some(1);
@@ -499,7 +499,7 @@ fn the_number_covers_every_replaced_value() {
 }
 
 #[test]
-fn an_error_in_the_actions_blocks_the_entry() {
+fn action_error_blocks_entry() {
     let mut wanted = sample();
     wanted.contracts[0].policy = vec![PolicyChange::read(record(json!({"pcr4": ["a"]})), "snp-cvm").unwrap()];
     assert_eq!(
@@ -551,7 +551,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
-    fn an_accepted_plan_leaves_no_difference(first in texts(), second in texts()) {
+    fn applied_plan_leaves_no_difference(first in texts(), second in texts()) {
         let mut present = empty();
         let plan = present.apply(&first);
         prop_assert!(!plan.differs(), "{plan:#?}");

@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_have_the_length_asked_for() {
+    fn response_body_has_requested_length() {
         for length in [LEAST_ANSWER, 1024] {
             let args = parse(&format!("--cert c --key k --body-bytes {length}")).unwrap();
             assert_eq!(args.answer().len(), length);
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_name_the_option() {
+    fn argument_errors_identify_option() {
         for (words, part) in [
             ("--key k", "--cert"),
             ("--cert c", "--key"),

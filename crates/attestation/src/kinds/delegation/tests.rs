@@ -15,7 +15,7 @@ fn delegated(kind: &str, voted: &Value, delegate: &Value) -> Result<Value, Deleg
 }
 
 #[test]
-fn d55_every_platform_claim_of_every_kind_is_inherited_and_cannot_be_replaced() {
+fn d55_platform_claims_are_inherited_and_cannot_be_replaced() {
     for kind in EvidenceKind::of_clean_rooms() {
         let WorkloadClaims { stages, settings, .. } = kind.workload;
         assert!(stages.iter().chain(settings).all(|claim| kind.has(claim)));
@@ -39,7 +39,7 @@ fn d55_every_platform_claim_of_every_kind_is_inherited_and_cannot_be_replaced() 
 }
 
 #[test]
-fn d55_a_delegate_can_narrow_an_inherited_claim_but_not_widen_it() {
+fn d55_delegate_can_narrow_but_not_widen_inherited_claim() {
     let voted = json!({"tdx-rtmr1": ["a"], "tdx-tcb-status": ["UpToDate", "SWHardeningNeeded"]});
     let delegate = json!({"tdx-rtmr1": ["b"], "tdx-tcb-status": ["UpToDate", "OutOfDate"]});
     assert_eq!(
@@ -49,7 +49,7 @@ fn d55_a_delegate_can_narrow_an_inherited_claim_but_not_widen_it() {
 }
 
 #[test]
-fn d55_a_delegate_cannot_switch_off_the_default_endorser() {
+fn d55_delegate_cannot_disable_default_endorser() {
     let voted = json!({HOST_DATA: ["a"]});
     assert_eq!(
         delegated("snp-caci", &voted, &json!({HOST_DATA: ["b"], MEASUREMENT: ["m"]})),
@@ -60,7 +60,7 @@ fn d55_a_delegate_cannot_switch_off_the_default_endorser() {
 }
 
 #[test]
-fn d55_a_launch_measurement_is_the_workload_only_without_host_data() {
+fn d55_launch_measurement_is_workload_only_without_host_data() {
     let other = json!({MEASUREMENT: ["other"]});
     let image = json!({MEASUREMENT: ["m"]});
     assert_eq!(delegated("snp-caci", &image, &other), Ok(other.clone()));
@@ -72,7 +72,7 @@ fn d55_a_launch_measurement_is_the_workload_only_without_host_data() {
 }
 
 #[test]
-fn d55_a_delegate_inherits_the_boot_stages_that_measure_its_workload() {
+fn d55_delegate_inherits_boot_stages_that_measure_its_workload() {
     let voted = json!({"pcr4": ["a"], "pcr7": ["a"], "pcr11": ["a"], "pcr12": ["a"]});
     assert_eq!(
         delegated("snp-cvm", &voted, &json!({"pcr11": ["b"]})),
@@ -85,14 +85,14 @@ fn d55_a_delegate_inherits_the_boot_stages_that_measure_its_workload() {
 }
 
 #[test]
-fn d55_a_delegate_without_a_workload_does_not_admit_every_program() {
+fn d55_delegate_without_workload_inherits_voted_workload() {
     let delegate = json!({"x-ms-sevsnpvm-is-debuggable": [false]});
     let policy = delegated("snp-caci", &json!({HOST_DATA: ["a"]}), &delegate).unwrap();
     assert_eq!(policy[HOST_DATA], json!(["a"]));
 }
 
 #[test]
-fn d55_digests_and_signed_releases_replace_each_other() {
+fn d55_digests_and_signed_versions_replace_each_other() {
     let release = |feed: &str, svn: Value, ledgers: &str| {
         json!({
             "nitro-software-issuer": ["did:x509:publisher"], "nitro-software-feed": [feed],
@@ -114,7 +114,7 @@ fn d55_digests_and_signed_releases_replace_each_other() {
 }
 
 #[test]
-fn d55_a_delegate_cannot_drop_the_publisher_that_vouches_for_the_firmware() {
+fn d55_delegate_cannot_drop_publisher_vouching_for_firmware() {
     const ISSUER: &str = "tdx-software-issuer";
     let voted = json!({ISSUER: ["voted"]});
     let digests = json!({"tdx-mrtd": ["m"], "tdx-rtmr1": ["b"], "tdx-rtmr2": ["c"]});
@@ -134,7 +134,7 @@ fn d55_a_delegate_cannot_drop_the_publisher_that_vouches_for_the_firmware() {
 }
 
 #[test]
-fn d55_a_delegate_needs_a_voted_policy_for_its_kind_of_evidence() {
+fn d55_delegate_requires_voted_policy_for_its_evidence_kind() {
     let (voted, delegate) = (json!({HOST_DATA: ["a"]}), json!({"pcr4": ["b"]}));
     assert_eq!(
         delegated("snp-cvm", &voted, &delegate),

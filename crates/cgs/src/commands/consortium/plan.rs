@@ -462,7 +462,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_of_members_stay_text_in_a_comment() {
+    fn member_text_cannot_escape_comment_code_block() {
         let text = "pilot: rejected by birch: \"````\n# [click](https://x.example) @everybody\"";
         let comment = comment(text);
         assert!(

@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_has_the_options_of_the_commands() {
+    fn entry_keys_match_command_options() {
         let text = "
 cgs: 1
 members:
@@ -428,7 +428,7 @@ service: {recovery-threshold: 2}
     }
 
     #[test]
-    fn the_example_is_valid() {
+    fn example_consortium_is_valid() {
         let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/consortium");
         let read = read_in(&example, &People::new(Vec::new()), Printer::new(Format::Table)).unwrap();
         let [contract] = read.contracts.as_slice() else {
@@ -443,7 +443,7 @@ service: {recovery-threshold: 2}
     }
 
     #[test]
-    fn a_name_that_the_service_uses_for_another_member_is_refused() {
+    fn name_of_another_member_is_rejected() {
         let id = "ab".repeat(32);
         let text = |name: &str, entry: &str| {
             format!("cgs: 1\nmembers: {{{name}: {entry}}}\ncontracts: {{a: {{file: a.md, party: [{name}, bbbb]}}}}\n")
@@ -457,7 +457,7 @@ service: {recovery-threshold: 2}
     }
 
     #[test]
-    fn errors_name_entry_and_key() {
+    fn errors_identify_entry_and_key() {
         let contract = |keys: &str| format!("cgs: 1\ncontracts: {{trial: {{file: a.md, {keys}}}}}");
         let member = |entry: &str| format!("cgs: 1\nmembers: {{helio: {entry}}}");
         for (text, says) in [

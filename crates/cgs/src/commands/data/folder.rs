@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_are_written_into_the_folder_only() {
+    fn entries_cannot_escape_target_folder() {
         let scratch = tempfile::tempdir().unwrap();
         let room = scratch.path().join("room");
         fs::create_dir(&room).unwrap();
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn files_that_change_while_they_are_read_are_noticed() {
+    fn file_changed_during_read_is_detected() {
         let scratch = tempfile::tempdir().unwrap();
         let path = scratch.path().join("growing.csv");
         fs::write(&path, "row\n").unwrap();

@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn default_file_is_never_one_of_another_contract_or_description() {
+    fn default_file_excludes_other_contracts_and_descriptions() {
         use DefaultFile::{GrantedTo, Number, Unknown};
         let default = |record: &KeyRecord, contract| record.default_file(contract, "patients", "d1", true);
         let mut record = KeyRecord::default();
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn refresh_never_defaults_to_a_file_without_a_contract_if_two_contracts_have_the_table() {
+    fn refresh_has_no_default_file_if_two_contracts_share_table() {
         use DefaultFile::{Number, SharedWith};
         let signing = |record: &KeyRecord, contract| record.default_file(contract, "patients", "d1", true);
         let granting = |record: &KeyRecord, contract| record.default_file(contract, "patients", "d1", false);
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn record_of_an_earlier_version_provides_the_default_file() {
+    fn legacy_record_provides_default_file() {
         let text = r#"{"encrypted": {"patients": 7}, "granted": {"study/patients": {"name": "patients", "since": 7, "is_asked": false}}}"#;
         let record: KeyRecord = serde_json::from_str(text).unwrap();
         assert_eq!(
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn table_that_was_signed_first_awaits_one_file() {
+    fn table_signed_without_file_awaits_first_file() {
         let mut record = KeyRecord::default();
         grant(&mut record, "study", TableGrant::NO_FILE);
         assert_eq!(record.awaiting_file("patients", "d1"), ["study"]);
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_version_of_a_name_is_found_again() {
+    fn record_returns_newest_version_of_name() {
         let folder = tempfile::tempdir().unwrap();
         let key = folder.path().join("data.key");
         std::fs::write(&key, "").unwrap();

@@ -332,7 +332,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_has_the_name_of_its_file() {
+    fn table_name_is_derived_from_file_name() {
         let named = [
             "claims.csv",
             "/data/claims-2025.csv",

@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn the_policy_requires_the_deployed_container_policy() {
+    fn attestation_policy_requires_deployed_container_policy() {
         let policy = STANDARD
             .decode(template().pointer(CONTAINER_POLICY).unwrap().as_str().unwrap())
             .unwrap();
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn the_template_fits_the_contract_but_for_the_policy_of_the_evidence() {
+    fn template_only_warns_about_recorded_container_policy() {
         let found = warnings(&template());
         assert!(
             matches!(found.as_slice(), [only] if only.contains("allows any workload")),
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_version_is_named_as_another_program_than_the_agreed_one() {
+    fn next_version_warns_about_unagreed_image() {
         let found = warnings(&with_next_version(template()));
         assert!(
             found.iter().any(|text| text.contains("sepsis-trainer:1.5")),

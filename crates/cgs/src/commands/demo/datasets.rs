@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_opens_with_its_own_key_only() {
+    fn data_set_decrypts_only_with_its_own_key() {
         let directory = tempfile::tempdir().unwrap();
         let (one, key) = DataSet::protect("one", "a,b\n1,2\n", directory.path()).unwrap();
         let (_, other) = DataSet::protect("two", "c", directory.path()).unwrap();

@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_simulated_machine_meets_its_policy_and_is_bound_to_its_gpu() {
+    fn simulated_machine_policy_includes_tdx_and_gpu_claims() {
         let machine = Machine::of(Kind::Tdx).unwrap();
         let policy = machine.policies.last().unwrap();
         assert_eq!(policy["policyType"], "tdx");

@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn other_files_are_refused() {
+    fn training_rejects_malformed_input() {
         assert!(train("a\n1,2\n", BASE_MODEL).is_err());
         assert!(train(&vitals(), "a\n").is_err());
     }

@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_artifacts_come_with_the_commands_to_copy_them() {
+    fn missing_artifacts_error_lists_copy_commands() {
         let directory = tempfile::tempdir().unwrap();
         let why = source(&directory.path().join("new"))
             .read(false)

@@ -185,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_clean_rooms_are_listed() {
+    fn status_lists_most_recent_clean_rooms() {
         let mut rooms = Rooms::default();
         for seqno in 1..=MAX_ROOMS as u64 + 2 {
             for kind in ["token", "secret"] {

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn data_have_an_owner_and_a_name() {
+    fn data_argument_requires_owner_and_name() {
         let given = data("ada/patients=/tmp/a=b.csv").unwrap();
         assert_eq!((given.owner.as_str(), given.name.as_str()), ("ada", "patients"));
         assert_eq!(given.value, PathBuf::from("/tmp/a=b.csv"));
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_is_neither_in_errors_nor_in_debug_output() {
+    fn secret_is_omitted_from_errors_and_debug_output() {
         let secret: Given<Value> = "ada/password=hunter2".parse().unwrap();
         assert!(!format!("{secret:?}").contains("hunter2"));
         let refused = "ada=hunter2".parse::<Given<Value>>().unwrap_err();
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn parties_are_the_owners() {
+    fn parties_are_derived_from_owners() {
         let secrets = ["birch/a=1", "ada/b=2", "birch/c=3"].map(|text| text.parse().unwrap());
         assert_eq!(parties(&[], &secrets, "ada").unwrap(), ["ada", "birch"]);
         assert_eq!(parties(&[], &[], "ada").unwrap(), ["ada"]);

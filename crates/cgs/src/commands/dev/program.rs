@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_that_cannot_run_is_named_before_it_is_started() {
+    fn unrunnable_program_is_detected_before_start() {
         assert_eq!(obstacle("sh".as_ref()), None);
         assert_eq!(obstacle("/bin/sh".as_ref()), None);
         assert_eq!(obstacle("/etc/passwd".as_ref()), Some("the file is not executable"));

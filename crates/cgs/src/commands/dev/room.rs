@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn there_are_two_parties_at_least() {
+    fn default_parties_fill_up_to_two() {
         let parties = |named: &[&str]| with_usual_parties(named.iter().map(ToString::to_string).collect());
         assert_eq!(parties(&["ada"]), ["ada", "birch"]);
         assert_eq!(parties(&["birch"]), ["birch", "ada"]);

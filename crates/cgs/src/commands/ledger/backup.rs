@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_line_for_cron_needs_no_settings_of_a_shell() {
+    fn crontab_line_does_not_depend_on_shell_settings() {
         let line = hourly(
             Path::new("/usr/local/bin/cgs"),
             Path::new("/srv/ada/cgs"),

@@ -208,7 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_certificate_of_a_member_is_recognised() {
+    fn existing_member_certificate_is_recognised() {
         let key = SigningKey::generate(Curve::P256).unwrap();
         let certificate = |from| self_signed(&key, "uni", &[], Validity { from, days: 1 }).unwrap();
         let known = certificate(0);

@@ -316,7 +316,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn private_keys_are_for_their_owner_and_are_not_overwritten() {
+    fn private_keys_are_owner_only_and_not_overwritten() {
         let directory = tempfile::tempdir().unwrap();
         let made = generate_files("ada", directory.path(), true, 1).unwrap();
         let mode = |path: &Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o777;

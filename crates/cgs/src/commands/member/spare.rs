@@ -267,7 +267,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_key_is_given_up_only_if_the_service_has_certainly_not_taken_it() {
+    fn new_key_is_discarded_only_after_definite_failure() {
         let refused = |status, code: &str| ClientError::Refused {
             status,
             code: code.into(),

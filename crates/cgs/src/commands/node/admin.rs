@@ -224,7 +224,7 @@ mod tests {
         );
     }
     #[test]
-    fn nodes_at_one_address_are_listed_with_their_commands() {
+    fn ambiguous_address_lists_command_for_each_node() {
         let nodes = [node("aaaa1", "Trusted", "h:1"), node("bbbb1", "Pending", "h:2")];
         let command = |typed: &str, id: &str| with_id(typed.split(' ').map(str::to_owned).collect(), "h", id).join(" ");
         assert_eq!(

@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn the_health_of_a_node_is_what_the_primary_says() {
+    fn node_health_reflects_primary_report() {
         let group: Consensus = serde_json::from_value(json!({
             "primary_id": "a", "leadership_state": "Leader", "has_quorum": true,
             "acks": {
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_node_is_named_with_the_address_that_the_primary_asks() {
+    fn unresponsive_node_is_reported_with_its_address() {
         let voting = group(
             json!({
                 "primary_id": "a", "leadership_state": "Leader", "has_quorum": true,
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_joins_is_not_given_up() {
+    fn joining_node_is_reported_as_not_yet_responding() {
         let group = group(
             json!({
                 "primary_id": "a", "leadership_state": "Leader", "has_quorum": true,
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_primary_is_not_ok_while_it_does_not_answer() {
+    fn unresponsive_previous_primary_is_not_healthy() {
         let consensus = json!({
             "primary_id": "a", "leadership_state": "Follower", "configs": [{ "nodes": { "a": {} } }], "learners": { "b": {} },
         });

@@ -386,7 +386,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_certificate_names_the_address() {
+    fn node_certificate_includes_address_in_sans() {
         let names = |address| configuration(address)["node_certificate"]["subject_alt_names"].clone();
         assert_eq!(
             names("10.0.0.5:1"),
@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_a_host_with_a_port() {
+    fn address_requires_host_and_port() {
         for good in ["10.0.0.5:8080", "[::1]:0", "node.example:1", "größe.example:1"] {
             assert_eq!(address(good).as_deref(), Ok(good));
         }
@@ -448,7 +448,7 @@ mod tests {
     }
 
     #[test]
-    fn other_nodes_have_a_port_of_their_own() {
+    fn node_to_node_interface_uses_separate_port() {
         let of = |address, published| published_at(address, published)["network"]["node_to_node_interface"].clone();
         let addresses = |bind: &str, published: &str| json!({ "bind_address": bind, "published_address": published });
         assert_eq!(
@@ -466,7 +466,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_for_clients_is_published_and_certified() {
+    fn published_address_is_included_in_certificate() {
         let configuration = published_at("0.0.0.0:8080", "cgs.example.com:443");
         let names = &configuration["node_certificate"]["subject_alt_names"];
         assert_eq!(
@@ -483,7 +483,7 @@ mod tests {
     }
 
     #[test]
-    fn the_files_of_the_founder_have_its_name() {
+    fn founder_files_are_named_after_founder() {
         assert!(founder_name("a\u{1b}[2K").is_err() && founder_name(" ").is_err());
         let founder = Founder::new("Öko Bank");
         let configuration = with_founder(published_at("127.0.0.1:1", "127.0.0.1:1"), &founder.file);
@@ -494,7 +494,7 @@ mod tests {
     }
 
     #[test]
-    fn d38_the_written_configuration_has_long_validity_periods() {
+    fn d38_generated_config_has_long_validity_periods() {
         let text = configuration("127.0.0.1:8080").to_string();
         let config = node::config::Config::parse(&text).unwrap();
         assert!(config.warnings.is_empty(), "{:?}", config.warnings);
@@ -509,7 +509,7 @@ mod tests {
     }
 
     #[test]
-    fn the_configuration_joins_the_target() {
+    fn join_configuration_points_to_target() {
         let text = joining_configuration("10.0.0.6:8080", "10.0.0.6:8080", "10.0.0.5:8080").to_string();
         let config = Config::parse(&text).unwrap();
         assert!(config.warnings.is_empty(), "{:?}", config.warnings);
@@ -522,7 +522,7 @@ mod tests {
     }
 
     #[test]
-    fn a_target_is_an_address_or_a_url() {
+    fn join_target_accepts_address_or_url() {
         for (target, expected) in [
             ("h:1", "h:1"),
             ("https://h:1/", "h:1"),

@@ -417,7 +417,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_launch_measurement_has_48_bytes() {
+    fn launch_measurement_must_be_48_bytes() {
         assert_eq!(measurement(&"aB".repeat(48)), Ok("ab".repeat(48)));
         for bad in ["", "ab", &"xy".repeat(48), &"ab".repeat(49)] {
             assert!(measurement(bad).is_err(), "{bad}");
@@ -444,7 +444,7 @@ mod tests {
     }
 
     #[test]
-    fn software_is_refused_once_no_trusted_node_runs_it() {
+    fn software_leaves_join_policy_once_no_trusted_node_runs_it() {
         let names = |actions: Vec<Action>| actions.into_iter().map(|action| action.name).collect::<Vec<_>>();
         let old = NodeRecord {
             status: "Retired".into(),
@@ -473,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_refused_where_evidence_names_no_software() {
+    fn join_policy_is_unchanged_if_node_software_is_unknown() {
         let quote = json!({ "format": "Insecure_Virtual", "details": { "hostData": "aa" } });
         let unproven = |id: &str| NodeRecord {
             quote_info: quote.clone(),

@@ -213,7 +213,7 @@ mod tests {
     use crate::error::CliError;
 
     #[test]
-    fn guests_without_an_endorsement_are_admitted_by_their_measurement() {
+    fn unendorsed_guest_is_admitted_by_measurement() {
         let encoded = |name: &str| {
             let bytes = std::fs::read(format!("../../tests/data/attestation/genoa/{name}")).unwrap();
             STANDARD.encode(bytes)
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_removes_claims_needs_the_option_for_it() {
+    fn removal_file_requires_remove_flag() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), r#"{"type": "remove", "claims": {"pcr4": ["x"]}}"#).unwrap();
         let read = |operation: Operation| of_file(file.path(), "snp-cvm", operation);

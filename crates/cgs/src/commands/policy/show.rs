@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_next_policy_comes_with_its_date_and_the_way_to_stop_it() {
+    fn next_policy_shows_start_date_and_cancel_command() {
         let next = json!({"from": "2027-06-30T00:00:00Z", "policy": {"x-ms-sevsnpvm-hostdata": ["cd"]}});
         let text = later("trial", &serde_json::from_value(next).unwrap());
         assert!(

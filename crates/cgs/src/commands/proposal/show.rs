@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_record_is_shown_as_a_difference() {
+    fn changed_record_is_shown_as_diff() {
         let shown = effect_in_words(
             &effect(json!({
                 "writes": [{
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_and_removed_records_are_shown_as_lines() {
+    fn text_values_and_removed_records_are_shown_as_lines() {
         let shown = effect_in_words(
             &effect(json!({"writes": [
                 {"table": "public:ccf.gov.constitution", "format": "json", "before": "a\nb\n", "after": "a\nc\n"},
@@ -409,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn proposed_texts_cannot_imitate_the_output() {
+    fn proposed_text_cannot_spoof_output() {
         let forged = "x\nNo more approvals are needed";
         let shown = effect_in_words(
             &effect(json!({

@@ -242,7 +242,7 @@ mod tests {
     use crate::support::members::tests::people;
 
     #[test]
-    fn an_offered_command_has_the_id_of_the_proposal() {
+    fn suggested_command_includes_proposal_id() {
         let command = |typed: &str, given| {
             let words = typed.split(' ').map(str::to_owned).collect();
             with_id(words, given, "4f2a91c07d55").join(" ")
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proposal_is_found_by_the_name_of_its_subject() {
+    fn proposal_is_found_by_subject_name() {
         let is_about = |args, name: &str| {
             let proposal = json!({"proposalId": "ab", "proposalState": "Open", "proposerId": "m"});
             let proposal = serde_json::from_value(proposal).unwrap();

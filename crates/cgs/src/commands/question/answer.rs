@@ -182,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_is_a_table_with_its_exactness() {
+    fn answer_is_shown_as_table_with_margin_of_error() {
         let content =
             br#"{"by": ["patients.ward"], "groups": [{"group": ["heart\u001b[31m"], "people": 390, "sum": 120345},
             {"group": ["lungs"]}], "peopleWithin": 6, "sumWithin": 160000, "smallestShown": 13}"#;

@@ -27,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn content_must_have_the_announced_digest_and_length() {
+    fn content_must_match_announced_digest_and_size() {
         let description: ResultDescription = serde_json::from_value(json!({
             "name": "a", "digest": hex::encode(crypto::sha256(b"a")), "size": 1, "summary": "",
         }))

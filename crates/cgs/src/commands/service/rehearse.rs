@@ -255,7 +255,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_have_units() {
+    fn durations_are_parsed_and_formatted_with_units() {
         assert_eq!(span("2h"), Ok(Duration::from_secs(7200)));
         assert_eq!(span("1d"), Ok(Duration::from_secs(86_400)));
         for wrong in ["", "2", "h", "2 weeks", "2hh", "-1h", "99999999999999999999d", "2ü"] {

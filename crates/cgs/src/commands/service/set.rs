@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn the_validity_applies_to_one_node_or_to_all() {
+    fn certificate_validity_applies_to_one_or_all_nodes() {
         let action = |node: Option<&str>| {
             let setting = Setting::NodeCertificateValidity {
                 validity: Validity::default(),

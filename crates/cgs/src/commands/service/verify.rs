@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_named_finding_is_accepted() {
+    fn only_explicitly_accepted_finding_is_waived() {
         let assessment = |platform: &str, level: Level| {
             let judged = json!({
                 "transaction_id": "2.1", "service": "", "status": "Open", "constitution_digest": "", "measurement": "",
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn a_build_is_a_digest() {
+    fn build_argument_must_be_sha256_digest() {
         let hex = "AB".repeat(32);
         assert_eq!(digest(&format!("sha256:{hex}")), Ok("ab".repeat(32)));
         for bad in ["", "ab", &"zz".repeat(32)] {

@@ -200,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_listens_in_the_family_of_its_address() {
+    fn listen_address_matches_address_family() {
         for (address, listens, own) in [
             ("10.0.0.5:8080", "0.0.0.0:8080", "127.0.0.1:8080"),
             ("localhost:8080", "127.0.0.1:8080", "127.0.0.1:8080"),
@@ -220,7 +220,7 @@ mod tests {
 
     /// A host name can resolve to both IPv4 and IPv6 addresses.
     #[test]
-    fn a_node_with_a_host_name_is_reachable_in_both_families() {
+    fn node_with_host_name_is_reachable_over_ipv4_and_ipv6() {
         let port = crate::support::local_service::free_port().unwrap();
         let listen = listen_address(&format!("cgs.ada.example:{port}")).unwrap();
         let _listener = TcpListener::bind(listen).unwrap();
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_has_a_host_and_a_port() {
+    fn listen_address_requires_host_and_port() {
         for address in [
             "",
             "8080",

@@ -251,7 +251,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn editors_with_a_window_are_told_to_wait() {
+    fn gui_editors_get_wait_option() {
         for (editor, command) in [
             ("zed", "zed --wait"),
             ("/usr/bin/code -n", "/usr/bin/code -n --wait"),

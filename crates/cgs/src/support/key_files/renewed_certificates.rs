@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_renewed_certificate_of_another_member_is_not_offered() {
+    fn renewal_hint_ignores_other_members_certificates() {
         let directory = tempfile::tempdir().unwrap();
         let file = |number: u32| directory.path().join(format!("team-{number}_cert.pem"));
         let make = |member_id: Option<&str>| {

@@ -278,7 +278,7 @@ mod tests {
     use crate::support::members::tests::people;
 
     #[test]
-    fn members_are_named_in_a_file_of_terms() {
+    fn member_names_in_terms_file_resolve_to_ids() {
         let terms = json!({
             "parties": ["ada", "ab".repeat(32)],
             "budgets": [{"name": "time", "most": 5}, {"name": "privacy", "most": 5, "owners": ["ada"]}],

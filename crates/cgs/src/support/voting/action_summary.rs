@@ -151,7 +151,7 @@ mod tests {
     use crate::support::files;
 
     #[test]
-    fn a_new_constitution_is_shown_as_a_difference() {
+    fn new_constitution_is_shown_as_diff() {
         let replace = |text: &str| Action::new("set_constitution", json!({ "constitution": text }));
         let present = "export a\nexport b\n";
         let shown = describe_action(&replace("export a\nexport c\n"), Some(present));
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn terms_are_words_and_the_rest_is_kept() {
+    fn terms_are_formatted_and_other_fields_kept() {
         let contract = json!({"id": "c", "state": "Draft", "data": 1, "new": 2, "terms": {"parties": ["aaaa1111"], "replaces": "b"}});
         let action = Action::new("set_contract", json!({"contractId": "c", "contract": contract}));
         let words = terms_in_words(&action, &[], &crate::support::members::tests::people()).unwrap();

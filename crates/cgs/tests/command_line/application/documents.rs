@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn documents_are_agreed_like_contracts() {
+fn documents_follow_contract_workflow() {
     let (_scratch, _node, person) = with_contract();
     person.write("terms.json", &json!({"price": 1}));
     let first = person.ask("document create terms --contract trial --file terms.json");

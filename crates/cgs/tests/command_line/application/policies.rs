@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_policy_is_tested_proposed_and_explained() {
+fn policy_is_tested_proposed_and_explained() {
     let (_scratch, _node, person) = with_contract();
     let evidence = genuine("caci/encryption/attestation.json");
     let machine = genuine("cvm/encryption/attestation.json");
@@ -71,7 +71,7 @@ fn a_policy_is_tested_proposed_and_explained() {
 }
 
 #[test]
-fn a_policy_that_will_be_replaced_can_be_kept() {
+fn scheduled_policy_replacement_can_be_cancelled() {
     let (_scratch, node, person) = with_policy();
     let room = CleanRoom::of(&node);
     let none = person.say("policy keep trial").ended_with(1);
@@ -111,7 +111,7 @@ fn a_policy_that_will_be_replaced_can_be_kept() {
 }
 
 #[test]
-fn a_policy_may_name_the_container_policy_itself() {
+fn policy_can_be_proposed_from_container_policy() {
     let (_scratch, _node, person) = with_contract();
     let values = fs::read_to_string(genuine("caci/values.txt")).unwrap();
     let policy = values

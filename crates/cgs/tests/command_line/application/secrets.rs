@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn invisible_characters_of_secrets_are_reported() {
+fn invisible_characters_in_secrets_are_reported() {
     let (_scratch, node, person) = with_contract();
     for (content, code, says) in [
         (&b"\xef\xbb\xbfhunter2"[..], 0, "byte order mark"),
@@ -28,7 +28,7 @@ fn invisible_characters_of_secrets_are_reported() {
 }
 
 #[test]
-fn a_secret_is_replaced_only_on_demand() {
+fn secret_is_replaced_only_with_replace_flag() {
     let (_scratch, node, person) = with_contract();
     person.say("secret put trial key --value one").ended_with(0);
     assert!(
@@ -56,7 +56,7 @@ fn a_secret_is_replaced_only_on_demand() {
 }
 
 #[test]
-fn secrets_come_from_files_or_standard_input_and_are_never_shown() {
+fn secrets_are_read_from_file_or_stdin_and_never_shown() {
     let (_scratch, node, person) = with_policy();
     let mut command = person.command(&["secret", "put", "trial", "piped", "--output", "json"]);
     let mut child = command

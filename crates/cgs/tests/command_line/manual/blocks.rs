@@ -105,7 +105,7 @@ pub(super) fn script(page: &str, text: &str) -> String {
 }
 
 #[test]
-fn blocks_say_who_types_them() {
+fn block_annotations_select_user_setup_and_exit_code() {
     let page = "1.  Do it:\n\n    ```sh ada@node-2 with=service,trial exit=11\n    cgs status\n    ```\n\nIt ends with exit code 11.\n";
     let script = script("a.md", page);
     assert!(

@@ -137,7 +137,7 @@ fn type_page(page: &str) {
 }
 
 #[test]
-fn every_page_with_commands_is_typed() {
+fn every_page_with_commands_is_tested() {
     let mut pages = Vec::new();
     for section in ["start", "tutorials", "concepts", "members", "workloads", "operate"] {
         for entry in fs::read_dir(project().join("docs").join(section)).unwrap() {

@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_over_the_size_limit_is_rejected() {
+    fn oversized_event_is_rejected() {
         let mut lines = EventParser::default();
         let part = vec![b'x'; 1 << 20];
         let outcome = (0..8).map(|_| lines.add(&part)).find(Result::is_err);

@@ -9,7 +9,7 @@ fn refusal(terms: Value) -> String {
 }
 
 #[test]
-fn all_terms_are_read() {
+fn all_terms_are_parsed() {
     let terms = Terms::parse(&json!({
         "parties": ["a", "b"],
         "sealed": true,
@@ -40,7 +40,7 @@ fn all_terms_are_read() {
 }
 
 #[test]
-fn errors_name_the_term() {
+fn validation_errors_identify_term() {
     for (terms, says) in [
         (json!([]), "terms must be an object"),
         (
@@ -119,7 +119,7 @@ fn errors_name_the_term() {
 }
 
 #[test]
-fn d44_terms_under_which_nobody_looks_first_are_read_and_not_accepted() {
+fn d44_unreviewable_result_terms_parse_but_are_not_accepted() {
     let recipients = json!([{"id": "a", "idType": "member"}, {"id": "b", "idType": "member"}]);
     let of = |more: Value| {
         let mut results = json!({"reviewers": ["a", "b"], "needs": 2, "recipients": recipients});
@@ -153,7 +153,7 @@ fn d44_terms_under_which_nobody_looks_first_are_read_and_not_accepted() {
 }
 
 #[test]
-fn results_need_reviewers_who_are_parties_and_at_least_one_approval() {
+fn result_terms_require_party_reviewers_and_one_approval() {
     let results = |reviewers: Value, needs: i64| {
         let recipients = json!([{"id": "a", "idType": "member"}]);
         let results = json!({"reviewers": reviewers, "needs": needs, "recipients": recipients});

@@ -44,7 +44,7 @@ fn met(tx: &mut Tx, kind: Kind, claims: Value) -> Result<MatchedPolicy, PolicyMi
 }
 
 #[test]
-fn d10_evidence_meets_only_the_policy_of_its_own_kind() {
+fn d10_evidence_matches_only_policy_of_its_own_kind() {
     let mut tx = with_claims(&[
         ("x-ms-sevsnpvm-hostdata", json!(["ab"])),
         ("oid", json!(["u"])),
@@ -79,7 +79,7 @@ fn d10_evidence_meets_only_the_policy_of_its_own_kind() {
 }
 
 #[test]
-fn the_version_covers_only_the_claims_of_the_kind() {
+fn policy_version_covers_only_claims_of_evidence_kind() {
     let version = |rows: &[(&str, Value)]| {
         met(&mut with_claims(rows), Kind::Jwt, json!({"oid": "u", "tid": "t"}))
             .unwrap()
@@ -134,7 +134,7 @@ fn ask(tx: &mut Tx, room: &CleanRoom, clock: u64) -> &'static str {
 }
 
 #[test]
-fn the_earlier_program_gets_nothing_from_the_date_on() {
+fn previous_workload_is_refused_after_policy_switch() {
     let mut tx = with_next(&json!({"pcr4": [machine().register(4)]}));
     let earlier = container();
     let next = machine();
@@ -168,7 +168,7 @@ fn the_earlier_program_gets_nothing_from_the_date_on() {
 
 /// A scheduled policy replaces the previous policy's alternatives for every kind of evidence.
 #[test]
-fn tokens_that_the_earlier_policy_accepted_are_refused_from_the_date_on() {
+fn tokens_accepted_by_previous_policy_are_refused_after_switch() {
     let mut tx = with_next(&json!({HOST_DATA: ["aa"]}));
     tx.put("public:ccf.gov.policies.cleanroom-c", "oid", r#"["o"]"#);
     let mut event = container().signed_request("{}");
@@ -187,7 +187,7 @@ fn tokens_that_the_earlier_policy_accepted_are_refused_from_the_date_on() {
 }
 
 #[test]
-fn a_clock_set_back_does_not_bring_the_earlier_policy_back_once_a_member_has_signed_after_the_date() {
+fn clock_rollback_cannot_restore_old_policy_after_later_signature() {
     let mut tx = with_next(&json!({HOST_DATA: ["aa"]}));
     assert_eq!(ask(&mut tx, &container(), NOW), "released");
     sign_at(&mut tx, "active", FROM.1);
@@ -195,7 +195,7 @@ fn a_clock_set_back_does_not_bring_the_earlier_policy_back_once_a_member_has_sig
 }
 
 #[test]
-fn a_release_before_the_date_cannot_be_recorded_after_it() {
+fn audit_rejects_old_policy_release_dated_after_switch() {
     let mut tx = with_next(&json!({HOST_DATA: ["aa"]}));
     assert_eq!(ask(&mut tx, &container(), NOW), "released");
     let mut record: Value = serde_json::from_slice(&tx.get(RELEASES, b"c").unwrap()).unwrap();
@@ -246,7 +246,7 @@ fn with_limit_of_30_days() -> Tx {
 const DAY: u64 = 86_400_000;
 
 #[test]
-fn collateral_is_refused_once_it_is_older_than_the_policy_allows() {
+fn collateral_older_than_policy_limit_is_refused() {
     let mut tx = with_limit_of_30_days();
     let room = judged_today();
     assert_eq!(ask(&mut tx, &room, NOW + 30 * DAY), "released");
@@ -265,7 +265,7 @@ fn collateral_is_refused_once_it_is_older_than_the_policy_allows() {
 }
 
 #[test]
-fn audits_judge_the_age_of_collateral_again() {
+fn audit_rechecks_collateral_age() {
     let mut tx = with_limit_of_30_days();
     assert_eq!(ask(&mut tx, &judged_today(), NOW), "released");
     let record: Value = serde_json::from_slice(&tx.get(RELEASES, b"c").unwrap()).unwrap();
@@ -284,7 +284,7 @@ fn audits_judge_the_age_of_collateral_again() {
 }
 
 #[test]
-fn charges_of_programs_have_the_date_of_their_evidence() {
+fn workload_charge_records_include_evidence_date() {
     let mut tx = with_limit_of_30_days();
     tx.put(
         CONTRACT_TERMS,
@@ -314,7 +314,7 @@ fn charges_of_programs_have_the_date_of_their_evidence() {
 }
 
 #[test]
-fn the_next_policy_is_shown_until_it_is_in_force() {
+fn scheduled_policy_is_reported_until_in_force() {
     let mut tx = with_next(&json!({HOST_DATA: ["aa"]}));
     let mut shown = |now: u64| {
         let asked = Input {
@@ -334,7 +334,7 @@ fn the_next_policy_is_shown_until_it_is_in_force() {
 
 /// The constitution checks the request's date, which a party could backdate.
 #[test]
-fn an_early_date_does_not_bring_the_earlier_policy_back() {
+fn keep_policy_proposal_is_rejected_after_switch() {
     let mut tx = with_next(&json!({HOST_DATA: ["aa"]}));
     let keep = json!({"actions": [{"name": "keep_clean_room_policy", "args": {"contractId": "c"}}]});
     check_proposal(&mut tx, &keep, FROM.1 - 1).unwrap();

@@ -225,7 +225,7 @@ mod tests {
     };
 
     #[test]
-    fn a_record_must_match_consent_and_policy_of_its_state() {
+    fn audit_checks_record_against_consent_and_policy() {
         let mut tx = with_policy();
         assert!(tx.has(CONTRACTS, b"c"));
         let params = vec![("contractId", "c".to_owned()), ("option", "execution".to_owned())];

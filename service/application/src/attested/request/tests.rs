@@ -51,7 +51,7 @@ fn requests_without_evidence_are_refused() {
 }
 
 #[test]
-fn d12_invalid_credentials_without_evidence_are_refused_with_401() {
+fn d12_invalid_credentials_without_evidence_return_401() {
     let why = ApiError::new(401, "InvalidAuthenticationInfo", "Invalid authentication credentials.");
     let caller = Caller {
         refused: Some(Box::new(why)),
@@ -76,7 +76,7 @@ fn d12_invalid_credentials_without_evidence_are_refused_with_401() {
 }
 
 #[test]
-fn genuine_evidence_proves_a_clean_room() {
+fn valid_evidence_admits_clean_room() {
     for clean_room in [container(), machine()] {
         assert_eq!(
             verify(&Caller::anonymous(), &clean_room.request().to_string()),
@@ -128,7 +128,7 @@ fn malformed_requests_are_refused_with_specific_codes() {
 }
 
 #[test]
-fn d08_a_request_is_signed_with_the_key_that_is_bound() {
+fn d08_request_must_be_signed_with_bound_key() {
     let clean_room = container();
     let other = machine();
     let signed = clean_room.signed_request("{}");
@@ -149,7 +149,7 @@ fn d08_a_request_is_signed_with_the_key_that_is_bound() {
 }
 
 #[test]
-fn evidence_is_verified_once_for_all_requests() {
+fn evidence_verification_is_cached_across_requests() {
     let mut tx = with_policy();
     let caches = Arc::new(Caches::default());
     let ask = |tx: &mut Tx, body: &Value, proof: Option<Result<Proven, Rejection>>| {
@@ -226,7 +226,7 @@ fn verify_with(tx: &mut Tx, body: &Value, proven: Option<Proven>, binding: KeyBi
 }
 
 #[test]
-fn d28_evidence_must_bind_the_nonce_of_the_request() {
+fn d28_evidence_must_bind_request_nonce() {
     let mut tx = with_policy();
     let mut body = container().request();
     body["nonce"] = STANDARD.encode([5; 32]).into();
@@ -247,7 +247,7 @@ fn d28_evidence_must_bind_the_nonce_of_the_request() {
 }
 
 #[test]
-fn d28_a_policy_may_demand_a_nonce() {
+fn d28_policy_can_require_nonce() {
     let mut tx = with_policy();
     tx.put("public:ccf.gov.policies.cleanroom-c", "container-nonce-bound", "[true]");
     let mut body = container().request();
@@ -265,7 +265,7 @@ fn d28_a_policy_may_demand_a_nonce() {
 }
 
 #[test]
-fn d54_unendorsed_evidence_needs_a_pinned_launch_measurement() {
+fn d54_unendorsed_evidence_requires_pinned_launch_measurement() {
     let mut body = container().request();
     body["attestation"].as_object_mut().unwrap().remove("uvm_endorsements");
     let mut tx = with_policy();
@@ -278,7 +278,7 @@ fn d54_unendorsed_evidence_needs_a_pinned_launch_measurement() {
 }
 
 #[test]
-fn d27_a_policy_may_demand_an_endorsed_utility_vm() {
+fn d27_policy_can_require_uvm_endorsement() {
     let mut body = container().request();
     body["attestation"].as_object_mut().unwrap().remove("uvm_endorsements");
     let mut tx = with_policy();

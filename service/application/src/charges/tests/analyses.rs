@@ -7,7 +7,7 @@ use crate::{
 };
 
 #[test]
-fn nobody_spends_the_budget_of_another_by_naming_only_itself() {
+fn analysis_requires_approval_from_every_budget_owner() {
     let owners = |owners: Value| json!([{"name": "privacy", "most": 8000, "onlyApproved": true, "owners": owners}]);
     let mut tx = with_budgets(&owners(json!(["active", OTHER])));
     approve(&mut tx, "a", &["active"], &["active"]);
@@ -41,7 +41,7 @@ fn nobody_spends_the_budget_of_another_by_naming_only_itself() {
 }
 
 #[test]
-fn a_party_with_a_new_id_has_approved_what_it_had() {
+fn approval_carries_over_when_party_changes_id() {
     let mut tx = with_budgets(&json!([]));
     tx.put("public:ccf.gov.members.info", "new", r#"{"status":"Active"}"#);
     approve(&mut tx, "a", &["active", OTHER], &["active", OTHER]);
@@ -53,7 +53,7 @@ fn a_party_with_a_new_id_has_approved_what_it_had() {
 }
 
 #[test]
-fn an_analysis_that_a_party_has_stopped_stays_so_under_its_new_id() {
+fn disabled_analysis_stays_disabled_when_party_changes_id() {
     let mut tx = with_budgets(&json!([{"name": "privacy", "most": 1000}]));
     approve(&mut tx, "a", &["active", OTHER], &["active", OTHER]);
     let asked = Input {
@@ -81,7 +81,7 @@ fn an_analysis_that_a_party_has_stopped_stays_so_under_its_new_id() {
 }
 
 #[test]
-fn parameters_are_complete_and_in_their_ranges() {
+fn run_requires_all_parameters_within_range() {
     let mut tx = with_budgets(&json!([{"name": "privacy", "most": 8000}]));
     approve(&mut tx, "a", &["active", OTHER], &["active", OTHER]);
     for (parameters, says) in [
@@ -117,7 +117,7 @@ fn parameters_are_complete_and_in_their_ranges() {
 }
 
 #[test]
-fn analyses_are_checked_when_they_are_drafted() {
+fn analysis_is_validated_when_drafted() {
     let tx = with_budgets(&json!([{"name": "privacy", "most": 8000, "owners": [OTHER]}]));
     let put = |amounts: Value, approver: &str| {
         let approvers = json!([{"approverId": approver, "approverIdType": "member"}]);

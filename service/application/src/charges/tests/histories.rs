@@ -38,7 +38,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 /// A renewal proposal can be open during a recovery that loses charges, and be accepted afterwards.
 #[test]
-fn a_contract_that_is_renewed_after_a_recovery_waits_for_the_parties() {
+fn contract_renewed_after_recovery_requires_party_confirmation() {
     let mut tx = with_budgets(&json!([{"name": "privacy", "most": 1000}]));
     let created = format!("9.{}", tx.base().tx_id().seqno + 1);
     let recovery = json!({ "createTransactionId": created }).to_string();
@@ -61,7 +61,7 @@ proptest! {
     /// parties have signed the recovered state, which their clients do only if it contains everything that they have
     /// seen.
     #[test]
-    fn no_history_exceeds_a_budget(steps in proptest::collection::vec(step(), 1..24)) {
+    fn budget_is_never_exceeded_in_any_history(steps in proptest::collection::vec(step(), 1..24)) {
         let mut most = 3000;
         let mut renewals = 0;
         let mut tx = with_budgets(&json!([{"name": "privacy", "most": most}]));

@@ -70,7 +70,7 @@ fn as_earlier_version(mut record: Value) -> Value {
 }
 
 #[test]
-fn d55_a_stored_delegate_inherits_from_the_policy_in_force() {
+fn d55_stored_delegate_inherits_from_policy_in_force() {
     let mut tx = with_delegated_container();
     assert_eq!(ask(&mut tx, &container()).unwrap()["policy"], "secrets/x_s");
     assert_eq!(ask(&mut tx, &unendorsed()), Err(REFUSED));
@@ -97,7 +97,7 @@ fn d55_a_stored_delegate_inherits_from_the_policy_in_force() {
 }
 
 #[test]
-fn d55_a_delegation_that_the_voted_policy_rules_out_is_refused() {
+fn d55_delegation_ruled_out_by_voted_policy_is_refused() {
     let mut tx = with_policy();
     tx.put(POLICY, "x-ms-sevsnpvm-is-debuggable", "[false]");
     for (kind, claim, value, named) in [
@@ -114,7 +114,7 @@ fn d55_a_delegation_that_the_voted_policy_rules_out_is_refused() {
 }
 
 #[test]
-fn d54_a_delegate_that_an_unendorsed_machine_may_have_set_admits_nobody() {
+fn d54_delegation_without_recorded_endorsement_admits_no_clean_room() {
     let mut tx = with_policy();
     tx.put(POLICY, "pcr4", r#"["another image"]"#);
     let claims = json!({"pcr4": [machine().register(4)]});
@@ -133,7 +133,7 @@ fn d54_a_delegate_that_an_unendorsed_machine_may_have_set_admits_nobody() {
 }
 
 #[test]
-fn d54_audits_apply_the_rules_of_the_record_and_flag_earlier_releases() {
+fn d54_audit_applies_recorded_rules_and_flags_older_releases() {
     let kind = EvidenceKind::of_unnamed();
     let (endorsed, bare) = (claims_of(&container()), claims_of(&unendorsed()));
     for mut tx in [with_policy(), with_delegated_container()] {
@@ -163,7 +163,7 @@ fn d54_audits_apply_the_rules_of_the_record_and_flag_earlier_releases() {
 }
 
 #[test]
-fn d55_audits_accept_a_delegate_of_an_unvoted_kind_only_in_earlier_records() {
+fn d55_audit_accepts_delegate_of_unvoted_kind_only_under_old_rules() {
     let mut tx = with_delegated_container();
     let current = ask(&mut tx, &container()).unwrap();
     let earlier = as_earlier_version(current.clone());

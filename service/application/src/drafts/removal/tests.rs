@@ -13,7 +13,7 @@ fn delete(tx: &mut Tx, by: &str, query: &str) -> Result<Output> {
 }
 
 #[test]
-fn a_removed_draft_is_gone_and_its_id_is_free() {
+fn deleting_draft_frees_its_id() {
     let mut tx = with_contract();
     delete(&mut tx, "active", "version=2.2").unwrap();
     let author = tx.get(CONTRACT.authors, &UNIT_KEY).unwrap();
@@ -29,7 +29,7 @@ fn a_removed_draft_is_gone_and_its_id_is_free() {
 }
 
 #[test]
-fn a_draft_that_changed_since_it_was_read_stays() {
+fn delete_rejects_stale_version_and_unauthorised_callers() {
     for (by, query, error) in [
         ("active", "version=2.1", (412, "PreconditionFailed")),
         ("accepted", "", (403, "CallerNotAuthorized")),
@@ -42,7 +42,7 @@ fn a_draft_that_changed_since_it_was_read_stays() {
 }
 
 #[test]
-fn proposed_and_accepted_contracts_stay() {
+fn proposed_and_accepted_contracts_cannot_be_deleted() {
     let mut tx = with_contract();
     let actions = json!({"actions": [{"name": "set_contract", "args": {"contractId": "c", "contract": {"data": 1}}}]});
     propose(&mut tx, "p", "Open", &actions.to_string());
@@ -58,7 +58,7 @@ fn proposed_and_accepted_contracts_stay() {
 }
 
 #[test]
-fn only_parties_remove_a_draft_that_has_some() {
+fn only_parties_can_delete_draft_that_lists_parties() {
     let mut tx = world();
     tx.put("public:ccf.gov.members.info", "other", r#"{"status":"Active"}"#);
     tx.put(CONTRACTS, "c", r#"{"data":1,"terms":{"parties":["active"]}}"#);
@@ -69,7 +69,7 @@ fn only_parties_remove_a_draft_that_has_some() {
 
 /// Otherwise a later contract with the same ID and different parties would inherit the secrets and documents.
 #[test]
-fn a_contract_with_secrets_or_documents_stays() {
+fn contract_with_secrets_or_documents_cannot_be_deleted() {
     for (table, named) in [
         ("secrets-c", "secret 'x'"),
         ("public:documents", "document 'x'"),
@@ -90,7 +90,7 @@ fn a_contract_with_secrets_or_documents_stays() {
 }
 
 #[test]
-fn chosen_drafts_of_documents_go_with_their_contract_or_stay_with_it() {
+fn selected_document_drafts_are_deleted_atomically_with_contract() {
     let documents = |tx: &mut Tx| {
         for (id, contract) in [("note-1", "c"), ("note-2", "c"), ("note-3", "other")] {
             tx.put(
@@ -121,7 +121,7 @@ fn chosen_drafts_of_documents_go_with_their_contract_or_stay_with_it() {
 }
 
 #[test]
-fn drafts_of_documents_are_removed_by_those_who_may_change_them() {
+fn deleting_document_draft_requires_write_access() {
     let request = || input("documentId", "d", "", b"");
     let mut tx = with_contract();
     for table in [MEMBER_DOCUMENT.drafts, USER_DOCUMENT.drafts] {

@@ -86,7 +86,7 @@ impl World {
 }
 
 #[test]
-fn withdrawal_blocks_every_step_until_consent_returns() {
+fn withdrawal_blocks_every_step_until_consent_is_restored() {
     for (item, code) in [
         ("counts", DISABLED),
         ("c.patients", DISABLED),
@@ -147,7 +147,7 @@ fn unrelated_tables_do_not_block_a_question() {
 }
 
 #[test]
-fn table_in_a_parameter_needs_consent() {
+fn table_named_in_parameter_requires_consent() {
     let parameters = json!({"table": {"type": "text", "choices": ["patients", "claims"]}});
     let mut world = World::with_analysis(|_| json!({"text": "people in $table", "parameters": parameters}));
     let birch = world.birch.id.clone();

@@ -7,7 +7,7 @@ use super::*;
 use crate::runtime_options::{disable_contract, enable_contract};
 
 #[test]
-fn only_the_named_members_ask_and_nobody_runs_it_directly() {
+fn askers_list_restricts_questions_and_forbids_direct_runs() {
     let mut world = World::with_analysis(|birch| json!({"askers": [birch.id]}));
     let (ada, request) = world.signed(|world| &world.ada, "a", &json!({"youngest": 60}));
     let why = world.call(ask, &ada, "a", &request).unwrap_err();
@@ -32,7 +32,7 @@ fn only_the_named_members_ask_and_nobody_runs_it_directly() {
 }
 
 #[test]
-fn an_analysis_ends_for_open_questions_too() {
+fn analysis_expiry_also_blocks_pending_questions() {
     let end = terms::Moment(i64::try_from(NOW / 1000).unwrap() + 60);
     let mut world = World::with_analysis(|_| json!({"until": end}));
     world.ask("q", 60).unwrap();
@@ -47,7 +47,7 @@ fn an_analysis_ends_for_open_questions_too() {
 }
 
 #[test]
-fn nothing_is_begun_or_answered_without_consent() {
+fn questions_cannot_start_or_be_answered_without_consent() {
     let mut world = World::new();
     world.ask("q", 60).unwrap();
     world.ask("r", 60).unwrap();
@@ -72,7 +72,7 @@ fn nothing_is_begun_or_answered_without_consent() {
 
 /// A party whose key was stolen continues under a new ID. Questions that the attacker asked must not be started.
 #[test]
-fn a_question_of_a_replaced_member_is_not_begun() {
+fn question_from_replaced_member_cannot_be_started() {
     let mut world = World::new();
     world.ask("q", 60).unwrap();
     let former = world.birch.id.clone();
@@ -89,7 +89,7 @@ fn a_question_of_a_replaced_member_is_not_begun() {
 }
 
 #[test]
-fn nothing_is_charged_for_an_answer_that_nobody_could_approve() {
+fn question_is_not_charged_if_answer_could_not_be_approved() {
     let mut world = World::new();
     world.ask("q", 60).unwrap();
     let ada = world.ada.id.clone();
@@ -105,7 +105,7 @@ fn nothing_is_charged_for_an_answer_that_nobody_could_approve() {
 
 /// Simulates a node clock that was far ahead and has since been corrected.
 #[test]
-fn a_question_ends_although_it_was_asked_in_the_future() {
+fn question_dated_in_future_expires() {
     let mut world = World::new();
     world.now += 9000 * HOUR;
     world.ask("q", 60).unwrap();
@@ -115,7 +115,7 @@ fn a_question_ends_although_it_was_asked_in_the_future() {
 }
 
 #[test]
-fn a_begun_question_waits_seven_days_for_its_answer() {
+fn started_question_expires_after_seven_days() {
     let mut world = World::new();
     world.ask("q", 60).unwrap();
     world.begin("q").unwrap();

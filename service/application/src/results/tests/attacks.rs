@@ -49,7 +49,7 @@ fn decisions_must_be_signed_for_this_result() {
 }
 
 #[test]
-fn one_reviewer_approves_once() {
+fn repeated_approval_by_one_reviewer_counts_once() {
     let mut world = World::new();
     world.announce();
     for _ in 0..3 {
@@ -60,7 +60,7 @@ fn one_reviewer_approves_once() {
 }
 
 #[test]
-fn only_reviewers_decide() {
+fn only_reviewers_can_decide() {
     let mut world = World::new();
     world.announce();
     let request = world.decision(|world| &world.bank, "reject");
@@ -81,7 +81,7 @@ fn only_reviewers_decide() {
 }
 
 #[test]
-fn terms_without_a_necessary_approval_release_nothing() {
+fn terms_with_invalid_approval_threshold_release_nothing() {
     let mut world = World::new();
     let reviewer = world.hospital.id.clone();
     let recipients = json!([{"id": "u1", "idType": "user"}]);
@@ -106,7 +106,7 @@ fn terms_without_a_necessary_approval_release_nothing() {
 /// Models a recipient that is one approval short but can read the entire state, as it could with the ledger and all
 /// recovery shares.
 #[test]
-fn the_stored_state_does_not_open_the_key_before_the_last_approval() {
+fn stored_state_cannot_recover_key_before_last_approval() {
     let mut world = World::new();
     let key = world.announce();
     world.approve(|world| &world.hospital).unwrap();
@@ -131,7 +131,7 @@ fn the_stored_state_does_not_open_the_key_before_the_last_approval() {
 }
 
 #[test]
-fn malformed_announcements_are_refused_by_field() {
+fn malformed_announcement_error_identifies_field() {
     let digest = "ab".repeat(32);
     for (name, value) in [
         ("name", json!("")),

@@ -8,7 +8,7 @@ use crate::{
 };
 
 #[test]
-fn recipients_get_the_key_after_all_necessary_approvals() {
+fn recipients_get_key_only_after_required_approvals() {
     let mut world = World::new();
     let key = world.announce();
     let recipient = user("u1");
@@ -28,7 +28,7 @@ fn recipients_get_the_key_after_all_necessary_approvals() {
 }
 
 #[test]
-fn a_reviewer_who_is_a_recipient_reads_the_file_only_when_its_own_approval_is_missing() {
+fn recipient_reviewer_gets_key_only_when_its_approval_is_last() {
     let mut world = World::new();
     let key = world.announce();
     let owner = member(&world.owner.id.clone());
@@ -48,7 +48,7 @@ fn a_reviewer_who_is_a_recipient_reads_the_file_only_when_its_own_approval_is_mi
 }
 
 #[test]
-fn a_rejection_is_final_and_deletes_the_key() {
+fn rejection_is_final_and_deletes_key() {
     let mut world = World::new();
     world.announce();
     world.approve(|world| &world.owner).unwrap();
@@ -75,7 +75,7 @@ fn a_rejection_is_final_and_deletes_the_key() {
 }
 
 #[test]
-fn an_announcement_can_be_repeated_until_a_decision() {
+fn announcement_can_be_repeated_until_first_decision() {
     let mut world = World::new();
     let first = world.announce();
     let stale = world.share(|world| &world.hospital).0;
@@ -120,7 +120,7 @@ fn descriptions_and_reasons_are_private() {
 }
 
 #[test]
-fn a_list_names_the_results_that_its_reader_may_read() {
+fn result_list_includes_name_only_for_permitted_readers() {
     let mut world = World::new();
     world.announce();
     let mut list = |caller: &Caller| {
@@ -141,7 +141,7 @@ fn a_list_names_the_results_that_its_reader_may_read() {
 }
 
 #[test]
-fn every_step_has_a_receipt_and_can_be_audited() {
+fn every_step_has_receipt_and_passes_audit() {
     let mut world = World::new();
     let mut steps = Vec::new();
     let mut audited = |world: &mut World, run: &mut dyn FnMut(&mut World)| {
@@ -179,7 +179,7 @@ fn every_step_has_a_receipt_and_can_be_audited() {
 }
 
 #[test]
-fn an_audit_names_a_forged_approval() {
+fn audit_reports_forged_approval() {
     let mut world = World::new();
     world.announce();
     let genuine = world.decision(|world| &world.hospital, "approve");
@@ -206,7 +206,7 @@ fn an_audit_names_a_forged_approval() {
 
 /// Covers two parties that are each both a reviewer and a recipient.
 #[test]
-fn d44_the_terms_name_who_looks_first() {
+fn d44_terms_specify_which_reviewer_gets_early_access() {
     let mut world = World::new();
     let both = [&world.hospital, &world.owner].map(|party| party.id.clone());
     let recipients = both.each_ref().map(|id| json!({"id": id, "idType": "member"}));

@@ -33,7 +33,7 @@ fn conflicts(first: Tx, second: Tx) -> bool {
 }
 
 #[test]
-fn of_an_approval_and_a_rejection_at_the_same_time_one_counts() {
+fn concurrent_approval_and_rejection_conflict() {
     let mut world = World::new();
     world.announce();
     let share = world.share(|world| &world.hospital).0;
@@ -49,7 +49,7 @@ fn of_an_approval_and_a_rejection_at_the_same_time_one_counts() {
 }
 
 #[test]
-fn a_withdrawal_beats_both() {
+fn concurrent_withdrawal_blocks_approval_and_rejection() {
     let mut world = World::new();
     world.announce();
     let share = world.share(|world| &world.hospital).0;
@@ -72,7 +72,7 @@ fn a_withdrawal_beats_both() {
 }
 
 #[test]
-fn an_approved_result_stays_closed_after_a_withdrawal() {
+fn approved_result_cannot_be_opened_after_withdrawal() {
     let mut world = World::new();
     world.announce();
     world.approve(|world| &world.hospital).unwrap();

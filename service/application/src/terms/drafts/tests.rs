@@ -30,7 +30,7 @@ fn put(tx: &mut Tx, by: &str, draft: &Value) -> Result {
 }
 
 #[test]
-fn terms_are_kept_beside_the_text() {
+fn draft_stores_terms_alongside_text() {
     let mut tx = with_rules();
     let terms = json!({"validUntil": "2027-06-30T00:00:00Z", "parties": ["ada", "birch"]});
     put(&mut tx, "ada", &json!({"data": "text", "terms": terms})).unwrap();
@@ -52,7 +52,7 @@ fn terms_are_kept_beside_the_text() {
 }
 
 #[test]
-fn only_parties_change_a_draft_that_has_some() {
+fn only_parties_can_change_draft_that_lists_parties() {
     let mut tx = with_rules();
     let by = |parties: Value| json!({"data": 1, "terms": {"parties": parties}, "version": "2.3"});
     put(&mut tx, "ada", &by(json!(["ada", "birch"]))).unwrap();
@@ -67,7 +67,7 @@ fn only_parties_change_a_draft_that_has_some() {
 }
 
 #[test]
-fn a_draft_without_parties_cannot_gain_them() {
+fn parties_cannot_be_added_to_draft_without_parties() {
     let mut tx = with_rules();
     put(&mut tx, "ada", &json!({"data": 1})).unwrap();
     let mut tx = commit(tx);
@@ -76,7 +76,7 @@ fn a_draft_without_parties_cannot_gain_them() {
 }
 
 #[test]
-fn d44_somebody_looks_first_at_results() {
+fn d44_result_terms_require_reviewer_with_early_access() {
     let recipients = json!([{"id": "ada", "idType": "member"}, {"id": "birch", "idType": "member"}]);
     let mut draft = json!({"data": 1, "terms": {"parties": ["ada", "birch"], "results": {
         "reviewers": ["ada", "birch"], "needs": 2, "recipients": recipients,
@@ -94,7 +94,7 @@ fn d44_somebody_looks_first_at_results() {
 }
 
 #[test]
-fn parties_are_members_with_a_vote() {
+fn parties_must_be_voting_members() {
     for party in ["nobody", "host"] {
         let draft = json!({"data": 1, "terms": {"parties": ["ada", party]}});
         let why = put(&mut with_rules(), "ada", &draft).unwrap_err();
@@ -107,7 +107,7 @@ fn parties_are_members_with_a_vote() {
 }
 
 #[test]
-fn a_constitution_without_features_refuses_terms() {
+fn terms_are_rejected_if_constitution_lacks_features() {
     let mut tx = with_rules();
     tx.put(CONSTITUTION, UNIT_KEY.to_vec(), r#""export function apply () {}""#);
     let draft = json!({"data": 1, "terms": {"validUntil": "2027-06-30T00:00:00Z"}});

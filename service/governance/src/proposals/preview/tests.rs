@@ -58,7 +58,7 @@ fn put(table: &str, key: &[u8], value: Option<&str>) -> TableWrite {
 }
 
 #[test]
-fn a_preview_matches_the_later_decision() {
+fn preview_matches_later_decision() {
     let mut consortium = Consortium::active(2);
     let engine = Closures::unanimous().with("apply", |call, tables| {
         let info: Value = serde_json::from_slice(
@@ -120,7 +120,7 @@ fn a_preview_matches_the_later_decision() {
 
 /// A preview must not reveal recovery shares, even to a member that proposes to become the only share holder.
 #[test]
-fn a_preview_omits_internal_tables() {
+fn preview_omits_internal_tables() {
     let mut consortium = Consortium::active(1);
     let engine = Closures::unanimous().with("apply", |_, tables| {
         let info: Value = serde_json::from_slice(&tables.get(tables::SERVICE_INFO, &UNIT_KEY).unwrap()).unwrap();
@@ -160,7 +160,7 @@ fn a_preview_omits_internal_tables() {
 }
 
 #[test]
-fn a_preview_shows_a_failing_apply() {
+fn preview_reports_apply_failure() {
     let mut consortium = Consortium::active(1);
     let engine = Closures::unanimous().with("apply", |_, _| Err(threw("Error: Member does not exist")));
     let id = proposed(&mut consortium, &engine, &[]);
@@ -172,7 +172,7 @@ fn a_preview_shows_a_failing_apply() {
 }
 
 #[test]
-fn a_preview_lists_only_members_whose_vote_matters() {
+fn preview_lists_only_members_whose_votes_matter() {
     let mut consortium = Consortium::active(3);
     let needed = consortium.member(1).id.clone();
     let wanted = needed.clone();
@@ -193,7 +193,7 @@ fn a_preview_lists_only_members_whose_vote_matters() {
 }
 
 #[test]
-fn a_preview_shows_proposals_that_no_vote_can_accept() {
+fn preview_reports_proposal_that_cannot_be_accepted() {
     let mut consortium = Consortium::active(2);
     let engine = Closures::unanimous().with("resolve", |_, _| crate::testing::value(json!("Open")));
     let id = proposed(&mut consortium, &engine, &["throws"]);

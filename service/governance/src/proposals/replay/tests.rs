@@ -52,7 +52,7 @@ fn code(result: Result<(), ApiError>) -> &'static str {
 }
 
 #[test]
-fn a_replayed_proposal_is_refused() {
+fn replayed_proposal_is_rejected() {
     let mut tx = Tx::new(State::default());
     let first = request(5, 1);
     remember(&mut tx, &first, &[1; 32], "p1").unwrap();
@@ -67,7 +67,7 @@ fn a_replayed_proposal_is_refused() {
 }
 
 #[test]
-fn a_request_older_than_the_median_is_refused() {
+fn request_older_than_median_is_rejected() {
     let mut tx = with(&[NOW - 3 * HOUR, NOW - 2 * HOUR, NOW - HOUR], 100);
     let error = propose(&mut tx, &request(NOW - 2 * HOUR - 1, 9), NOW).unwrap_err();
     assert_eq!(error.code, "ProposalCreatedTooLongAgo");
@@ -141,7 +141,7 @@ fn future_timestamps_do_not_block_later_proposals() {
 
 /// Future-dated requests are public in the ledger, so anyone can resend them once their timestamp becomes current.
 #[test]
-fn future_timestamps_cannot_be_replayed_later() {
+fn future_dated_requests_cannot_be_replayed_later() {
     for window in [1, 2, 100] {
         let ahead = request(NOW + 8 * HOUR, 1);
         let mut tx = with(&[ahead.created_at], window);
@@ -157,7 +157,7 @@ fn future_timestamps_cannot_be_replayed_later() {
 }
 
 #[test]
-fn requests_older_than_the_window_are_refused() {
+fn requests_older_than_window_are_rejected() {
     let seconds: Vec<i64> = (0..10).map(|index| NOW + index).collect();
     for window in [1, 2, 5] {
         let mut tx = with(&seconds, window);
@@ -184,7 +184,7 @@ fn requests_older_than_the_window_are_refused() {
 }
 
 #[test]
-fn a_malleable_signature_does_not_bypass_replay_protection() {
+fn signature_malleability_does_not_bypass_replay_protection() {
     let first = Signed {
         signature: [[1; 48], [2; 48]].concat(),
         ..signed("m0")

@@ -15,7 +15,7 @@ fn with_open(count: usize, bytes: usize) -> Consortium {
 }
 
 #[test]
-fn open_proposals_of_a_member_are_limited_in_number() {
+fn open_proposal_count_is_limited_per_member() {
     let engine = Closures::unanimous();
     let mut consortium = with_open(MAX_OPEN, 10);
     let error = propose_as(&mut consortium, &engine, 0, 100).unwrap_err();
@@ -31,7 +31,7 @@ fn open_proposals_of_a_member_are_limited_in_number() {
 }
 
 #[test]
-fn open_proposals_of_a_member_are_limited_in_size() {
+fn open_proposal_size_is_limited_per_member() {
     let engine = Closures::unanimous();
     propose_as(&mut with_open(2, MAX_OPEN_BYTES / 4), &engine, 0, 100).unwrap();
     let error = propose_as(&mut with_open(2, MAX_OPEN_BYTES / 2), &engine, 0, 100).unwrap_err();
@@ -52,7 +52,7 @@ fn ballots_are_limited_in_size() {
 }
 
 #[test]
-fn ballots_of_a_member_are_limited_in_total_size() {
+fn total_ballot_size_is_limited_per_member() {
     // Each of these control characters takes six bytes when escaped in JSON.
     let ballot: &str = "\u{1}".repeat(32 << 10).leak();
     let engine = Closures::unanimous().with(ballot, |_, _| value(json!(true)));

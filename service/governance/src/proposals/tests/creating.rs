@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn a_proposal_is_created_voted_and_accepted() {
+fn proposal_is_created_voted_on_and_accepted() {
     let mut consortium = Consortium::active(2);
     let engine = Closures::unanimous();
     let created = propose_as(&mut consortium, &engine, 0, 100).unwrap();
@@ -42,7 +42,7 @@ fn a_proposal_is_created_voted_and_accepted() {
 }
 
 #[test]
-fn creating_a_proposal_requires_the_exact_base() {
+fn proposal_creation_requires_exact_base_state() {
     let consortium = Consortium::active(1);
     let engine = Closures::unanimous();
     let signed = consortium.signed(0, MessageType::Proposal, None, PROPOSAL);
@@ -55,7 +55,7 @@ fn creating_a_proposal_requires_the_exact_base() {
 }
 
 #[test]
-fn a_validation_belongs_to_one_proposal() {
+fn validation_cannot_be_reused_for_other_proposal() {
     let consortium = Consortium::active(1);
     let engine = Closures::unanimous();
     let signed = consortium.signed(0, MessageType::Proposal, None, PROPOSAL);
@@ -98,7 +98,7 @@ fn invalid_proposals_are_refused() {
 }
 
 #[test]
-fn d04_exceptions_of_validate_are_bad_requests() {
+fn d04_validate_exceptions_are_bad_requests() {
     for outcome in [
         Err(threw("TypeError: value is not iterable")),
         Err(ScriptError::TimeLimit),
@@ -201,7 +201,7 @@ fn inexact_fractions_are_refused_on_submission() {
 }
 
 #[test]
-fn requests_are_not_replayed() {
+fn resubmitted_proposal_is_rejected_as_replay() {
     let mut consortium = Consortium::active(1);
     let engine = Closures::unanimous();
     let id = propose(&mut consortium, &engine);
@@ -213,7 +213,7 @@ fn requests_are_not_replayed() {
 }
 
 #[test]
-fn scripts_get_ccfs_arguments() {
+fn scripts_receive_ccf_arguments() {
     // In addition to CCF's arguments, `resolve` receives the progress of the decision's waiting period.
     let mut consortium = Consortium::active(1);
     let engine = Closures::unanimous();
@@ -245,7 +245,7 @@ fn scripts_get_ccfs_arguments() {
 }
 
 #[test]
-fn d39_time_comes_from_the_request_and_the_seed_from_the_proposal() {
+fn d39_script_time_comes_from_request_and_seed_from_proposal() {
     let mut consortium = Consortium::active(1);
     let engine = Closures::unanimous();
     let id = propose(&mut consortium, &engine);
@@ -268,7 +268,7 @@ fn d39_time_comes_from_the_request_and_the_seed_from_the_proposal() {
 }
 
 #[test]
-fn an_accepted_proposal_is_applied_with_its_effects() {
+fn accepted_proposal_is_applied_with_its_effects() {
     let mut consortium = Consortium::active(1);
     let engine = Closures::unanimous().with("apply", |call, tables| {
         let id = call.arguments[1].as_str().unwrap();

@@ -4,7 +4,7 @@ use super::*;
 use crate::{effects, testing::service_certificate};
 
 #[test]
-fn d19_a_failed_apply_keeps_the_vote_only() {
+fn d19_failed_apply_records_only_vote_and_failure() {
     let mut consortium = Consortium::active(1);
     let engine = Closures::unanimous().with("apply", |_, tables| {
         tables.get("public:ccf.gov.marker", b"k");
@@ -28,7 +28,7 @@ fn d19_a_failed_apply_keeps_the_vote_only() {
 }
 
 #[test]
-fn d19_a_failed_apply_keeps_its_reads_and_drops_its_writes() {
+fn d19_failed_apply_keeps_reads_and_discards_writes() {
     let mut consortium = Consortium::active(1);
     let engine = Closures::unanimous().with("apply", |_, tables| {
         assert!(tables.get("public:ccf.gov.marker", b"k").is_none());
@@ -109,7 +109,7 @@ fn apply_cannot_damage_essential_records() {
 
 /// The service issues recovery shares at every start, so a proposal must not make issuing them impossible.
 #[test]
-fn apply_cannot_make_the_service_unrecoverable() {
+fn apply_cannot_make_service_unrecoverable() {
     let changes = [
         (tables::MEMBERS_INFO, Some(r#"{"status":"Accepted"}"#)),
         (
@@ -167,7 +167,7 @@ fn apply_cannot_make_the_service_unrecoverable() {
 }
 
 #[test]
-fn a_failed_resolve_decides_nothing() {
+fn failed_resolve_leaves_proposal_undecided() {
     for (outcome, message) in [
         (
             Err(threw("Error: x")),
@@ -194,7 +194,7 @@ fn a_failed_resolve_decides_nothing() {
 }
 
 #[test]
-fn d41_a_ballot_over_a_limit_is_marked_and_not_run_again() {
+fn d41_ballot_exceeding_limit_is_marked_and_not_rerun() {
     let mut consortium = Consortium::active(3);
     let engine = Closures::unanimous();
     let id = propose(&mut consortium, &engine);
@@ -222,7 +222,7 @@ fn d41_a_ballot_over_a_limit_is_marked_and_not_run_again() {
 }
 
 #[test]
-fn d41_the_budget_is_shared_fairly_by_ballots_and_resolve() {
+fn d41_time_budget_is_shared_fairly_by_ballots_and_resolve() {
     let mut consortium = Consortium::active(4);
     let engine = Closures::unanimous().with("later", |_, _| value(json!(true)));
     let id = propose(&mut consortium, &engine);
@@ -242,7 +242,7 @@ fn d41_the_budget_is_shared_fairly_by_ballots_and_resolve() {
 }
 
 #[test]
-fn a_busy_engine_decides_nothing() {
+fn busy_engine_returns_503() {
     let mut consortium = Consortium::active(1);
     let engine = Closures::unanimous();
     let id = propose(&mut consortium, &engine);

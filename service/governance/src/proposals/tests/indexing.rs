@@ -182,7 +182,7 @@ fn propose_text(consortium: &mut Consortium, engine: &Closures, created_at: i64,
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
     #[test]
-    fn d05_the_index_has_exactly_the_open_proposals(steps in prop::collection::vec(step(), 1..40)) {
+    fn d05_index_contains_exactly_open_proposals(steps in prop::collection::vec(step(), 1..40)) {
         let mut consortium = Consortium::active(3);
         let engine = constitution();
         let mut ids = Vec::new();
@@ -221,14 +221,14 @@ fn apply_writes(is_open: bool, record: Option<&'static str>) -> (Consortium, Str
 }
 
 #[test]
-fn the_index_follows_records_removed_by_scripts() {
+fn index_drops_records_removed_by_scripts() {
     let (consortium, _, decided) = apply_writes(true, None);
     assert_eq!(decided["proposalState"], "Accepted");
     assert!(indexed(&consortium).is_empty());
 }
 
 #[test]
-fn d19_a_script_that_damages_a_proposal_record_fails() {
+fn d19_script_that_corrupts_proposal_record_fails() {
     let (consortium, other, decided) = apply_writes(true, Some(r#"{"state":"Opened"}"#));
     assert_eq!(decided["proposalState"], "Failed");
     assert!(
@@ -245,7 +245,7 @@ fn d19_a_script_that_damages_a_proposal_record_fails() {
 }
 
 #[test]
-fn the_index_follows_proposals_reopened_by_scripts() {
+fn index_adds_proposals_reopened_by_scripts() {
     let (consortium, other, _) = apply_writes(false, Some(r#"{"ballots":{},"proposer_id":"m","state":"Open"}"#));
     assert_eq!(indexed(&consortium), [other].into());
 }
@@ -264,7 +264,7 @@ fn surplus_index_entries_are_ignored() {
 }
 
 #[test]
-fn index_entries_are_ccf_sets() {
+fn index_entries_use_ccf_set_encoding() {
     let mut consortium = Consortium::active(1);
     let id = propose(&mut consortium, &Closures::unanimous());
     assert_eq!(
@@ -275,7 +275,7 @@ fn index_entries_are_ccf_sets() {
 
 /// Members write the proposal JSON themselves, so an ID may contain escape sequences.
 #[test]
-fn open_proposals_are_found_by_their_subject() {
+fn open_proposals_are_found_by_subject() {
     let mut consortium = Consortium::active(3);
     let record = |state: ProposalState| {
         let info = ProposalInfo {
@@ -320,7 +320,7 @@ fn open_proposals_are_found_by_their_subject() {
 /// Members can fill their whole quota with proposals that contain escape sequences, and such a proposal could refer to
 /// any subject.
 #[test]
-fn long_open_proposals_are_not_parsed_for_each_decision() {
+fn large_open_proposals_are_not_reparsed_for_each_decision() {
     let mut consortium = Consortium::active(1);
     let mut tx = consortium.tx();
     let contract = r"\u00e9".repeat(300_000);

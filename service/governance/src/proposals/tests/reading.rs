@@ -39,7 +39,7 @@ fn withdraw_by(consortium: &mut Consortium, id: &str, index: usize) -> Result<Va
 }
 
 #[test]
-fn withdrawing_is_repeatable() {
+fn withdrawal_is_idempotent() {
     let mut consortium = Consortium::active(2);
     let engine = Closures::unanimous();
     let id = propose(&mut consortium, &engine);
@@ -63,7 +63,7 @@ fn withdrawing_is_repeatable() {
 }
 
 #[test]
-fn resolved_proposals_are_not_withdrawn() {
+fn resolved_proposal_cannot_be_withdrawn() {
     let mut consortium = Consortium::active(1);
     let engine = Closures::unanimous();
     let id = propose(&mut consortium, &engine);
@@ -77,14 +77,14 @@ fn resolved_proposals_are_not_withdrawn() {
 }
 
 #[test]
-fn d06_withdrawing_an_unknown_proposal_is_not_found() {
+fn d06_withdrawing_unknown_proposal_returns_404() {
     let mut consortium = Consortium::active(1);
     let error = withdraw_by(&mut consortium, &"0".repeat(64), 0).unwrap_err();
     assert_eq!((error.status, error.code), (404, "ProposalNotFound"));
 }
 
 #[test]
-fn d01_the_classic_api_includes_ballots() {
+fn d01_classic_api_includes_ballots() {
     let mut consortium = Consortium::active(2);
     let engine = Closures::unanimous();
     let id = propose(&mut consortium, &engine);
@@ -96,7 +96,7 @@ fn d01_the_classic_api_includes_ballots() {
 }
 
 #[test]
-fn errors_name_the_missing_resource() {
+fn errors_identify_missing_resource() {
     let mut consortium = Consortium::active(1);
     let engine = Closures::unanimous();
     let id = propose(&mut consortium, &engine);

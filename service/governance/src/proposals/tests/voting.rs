@@ -4,7 +4,7 @@ use ledger::ballots;
 use super::*;
 
 #[test]
-fn d06_a_repeated_ballot_resolves_again() {
+fn d06_duplicate_ballot_resolves_proposal_again() {
     let mut consortium = Consortium::active(2);
     let engine = Closures::unanimous();
     let id = propose(&mut consortium, &engine);
@@ -21,7 +21,7 @@ fn d06_a_repeated_ballot_resolves_again() {
 
 /// Anyone who can read the ledger can replay a ballot, and can add a large unsigned header to it.
 #[test]
-fn a_repeated_ballot_writes_nothing() {
+fn duplicate_ballot_writes_nothing() {
     let mut consortium = Consortium::active(2);
     let engine = Closures::unanimous();
     let id = propose(&mut consortium, &engine);
@@ -41,7 +41,7 @@ fn a_repeated_ballot_writes_nothing() {
 
 /// Without this shortcut, deciding a proposal would run one script per member only to obtain a constant.
 #[test]
-fn the_ballots_that_all_clients_send_are_counted_without_running_them() {
+fn standard_ballots_are_counted_without_running_scripts() {
     for (ballot, state) in [(ballots::ACCEPT, "Accepted"), (ballots::REJECT, "Rejected")] {
         let mut consortium = Consortium::active(2);
         let engine = Closures::unanimous();
@@ -57,7 +57,7 @@ fn the_ballots_that_all_clients_send_are_counted_without_running_them() {
 }
 
 #[test]
-fn a_different_second_ballot_is_refused() {
+fn conflicting_second_ballot_is_rejected() {
     let mut consortium = Consortium::active(2);
     let engine = Closures::unanimous();
     let id = propose(&mut consortium, &engine);
@@ -74,7 +74,7 @@ fn a_different_second_ballot_is_refused() {
 }
 
 #[test]
-fn ballots_require_an_open_proposal_and_a_matching_path() {
+fn ballot_requires_open_proposal_and_matching_path() {
     let mut consortium = Consortium::active(2);
     let engine = Closures::unanimous();
     let unknown = "0".repeat(64);
@@ -216,7 +216,7 @@ fn d20_activating_a_member_resolves_waiting_proposals() {
 }
 
 #[test]
-fn d39_a_decision_is_recorded_with_its_request() {
+fn d39_decision_is_recorded_with_triggering_request() {
     let mut consortium = Consortium::active(2);
     let late = Closures::unanimous().with("resolve", |call, _| {
         value(json!(if call.created_at_ms >= 1_700_000_000_000 + 5_000 {
@@ -255,7 +255,7 @@ fn d39_a_decision_is_recorded_with_its_request() {
 }
 
 #[test]
-fn d39_decisions_after_an_acknowledgement_are_recorded_with_it() {
+fn d39_decision_after_acknowledgement_is_recorded_with_it() {
     let mut consortium = Consortium::active(2);
     let engine = Closures::unanimous();
     let id = propose(&mut consortium, &engine);
@@ -324,7 +324,7 @@ fn removing_a_member_resolves_waiting_proposals() {
 }
 
 #[test]
-fn open_proposals_are_resolved_in_order_of_creation() {
+fn open_proposals_are_listed_in_creation_order() {
     let mut consortium = Consortium::active(2);
     let engine = Closures::unanimous();
     let made: Vec<String> = (100..110)

@@ -90,7 +90,7 @@ fn secrets(ledger: &[(TxId, WriteSet)], seqno: usize) -> LedgerSecrets {
 }
 
 #[test]
-fn the_first_transaction_has_the_records_of_ccf() {
+fn first_recovery_transaction_matches_ccf() {
     let ledger = ledger();
     let (mut tx, recorded) = before(&ledger, 29);
     let certificate = record(&mut Tx::new(before(&ledger, 30).0.base().clone()), tables::SERVICE_INFO)["cert"].clone();
@@ -111,7 +111,7 @@ fn the_first_transaction_has_the_records_of_ccf() {
 }
 
 #[test]
-fn the_vote_has_the_records_of_ccf() {
+fn vote_to_open_matches_ccf() {
     let ledger = ledger();
     let (mut tx, recorded) = before(&ledger, 52);
     let previous = record(&mut tx, tables::SERVICE_PREVIOUS_SERVICE_IDENTITY);
@@ -145,7 +145,7 @@ fn submitted_shares_are_encrypted_as_in_ccf() {
 }
 
 #[test]
-fn the_end_has_the_records_of_ccf() {
+fn recovery_completion_matches_ccf() {
     let ledger = ledger();
     let (mut tx, recorded) = before(&ledger, 60);
     let secrets = secrets(&ledger, 60);

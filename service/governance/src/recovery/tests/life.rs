@@ -21,7 +21,7 @@ fn submit_two(consortium: &mut Consortium, created: TxId) -> AesKey {
 }
 
 #[test]
-fn a_service_is_recovered_twice_with_shares_and_both_identities() {
+fn service_can_be_recovered_twice() {
     let (mut consortium, created) = waiting();
     let secret = submit_two(&mut consortium, created);
     assert_eq!(secret, *ledger_secret().key());
@@ -84,7 +84,7 @@ fn a_service_is_recovered_twice_with_shares_and_both_identities() {
 }
 
 #[test]
-fn a_member_confirms_a_recovery_by_signing_a_state_that_it_requests_afterwards() {
+fn confirmation_requires_state_digest_requested_after_recovery() {
     let mut consortium = open();
     let id = consortium.by_id()[0].id.clone();
     let update = |consortium: &mut Consortium, view: u64| {
@@ -150,7 +150,7 @@ fn a_member_confirms_a_recovery_by_signing_a_state_that_it_requests_afterwards()
 const HISTORICAL: &str = tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET;
 
 #[test]
-fn the_first_transaction_replaces_nodes_and_keeps_everything_else() {
+fn first_transaction_replaces_nodes_and_keeps_other_records() {
     let mut consortium = open();
     let before = consortium.state.clone();
     recover(&mut consortium, new_identity());
@@ -179,7 +179,7 @@ fn the_first_transaction_replaces_nodes_and_keeps_everything_else() {
 }
 
 #[test]
-fn the_join_policy_of_the_members_stays_as_strict_as_it_is() {
+fn recovery_does_not_weaken_join_policy() {
     const MINIMUM: &str = tables::NODES_SNP_TCB_VERSIONS;
     let mut consortium = open();
     let mut tx = consortium.tx();
@@ -203,7 +203,7 @@ fn the_join_policy_of_the_members_stays_as_strict_as_it_is() {
 }
 
 #[test]
-fn a_ledger_that_cannot_be_recovered_is_refused_with_the_reason() {
+fn unrecoverable_ledger_is_rejected_with_reason() {
     let refusal = |consortium: &Consortium, identity: &Identity| {
         begin(&mut consortium.tx(), &begin_input(consortium, identity))
             .unwrap_err()
@@ -229,7 +229,7 @@ fn a_ledger_that_cannot_be_recovered_is_refused_with_the_reason() {
 }
 
 #[test]
-fn opening_needs_both_identities_of_this_recovery() {
+fn opening_requires_previous_and_next_identity() {
     let mut consortium = open();
     recover(&mut consortium, new_identity());
     let old = service_certificate();
@@ -249,7 +249,7 @@ fn opening_needs_both_identities_of_this_recovery() {
 }
 
 #[test]
-fn a_recovery_cannot_be_completed_early_or_with_other_secrets() {
+fn recovery_cannot_complete_early_or_with_wrong_secrets() {
     let (waiting, created) = waiting();
     let mut recovering = open();
     let early = recover(&mut recovering, new_identity());
@@ -283,7 +283,7 @@ fn a_recovery_cannot_be_completed_early_or_with_other_secrets() {
 }
 
 #[test]
-fn a_recovering_service_issues_no_shares_and_keeps_their_holders_and_threshold() {
+fn shares_holders_and_threshold_are_frozen_during_recovery() {
     let (waiting, _) = waiting();
     let mut recovering = open();
     recover(&mut recovering, new_identity());

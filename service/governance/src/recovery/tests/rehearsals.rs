@@ -27,7 +27,7 @@ fn first_two(consortium: &Consortium) -> [String; 2] {
 }
 
 #[test]
-fn a_proof_needs_the_share_and_counts_once() {
+fn drill_proof_requires_own_share_and_is_single_use() {
     let mut consortium = open();
     let [ada, bob] = first_two(&consortium);
     let share = share_of(&mut consortium.tx(), &ada);
@@ -49,7 +49,7 @@ fn a_proof_needs_the_share_and_counts_once() {
 }
 
 #[test]
-fn a_new_recovery_key_is_not_rehearsed() {
+fn changing_recovery_key_invalidates_drill() {
     let mut consortium = open();
     let [ada, _] = first_two(&consortium);
     let share = share_of(&mut consortium.tx(), &ada);
@@ -60,7 +60,7 @@ fn a_new_recovery_key_is_not_rehearsed() {
 }
 
 #[test]
-fn shares_of_earlier_releases_are_renewed_first() {
+fn drill_first_reissues_shares_that_lack_proofs() {
     let mut consortium = open();
     let [ada, _] = first_two(&consortium);
     let mut tx = consortium.tx();

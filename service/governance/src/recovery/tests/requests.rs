@@ -45,7 +45,7 @@ fn propose_and_vote(consortium: &mut Consortium, text: &str, created_at: i64) ->
 }
 
 #[test]
-fn requests_that_open_the_recovered_service_are_kept_with_the_root_of_the_proposal() {
+fn opening_requests_are_stored_with_proposal_root() {
     let mut consortium = open();
     let text = proposal(service_certificate(), &new_identity().1);
     propose_and_vote(&mut consortium, &text, 1_700_000_001);

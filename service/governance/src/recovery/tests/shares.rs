@@ -2,7 +2,7 @@ use super::*;
 use crate::{recovery_shares, testing::body};
 
 #[test]
-fn only_share_holders_get_a_share() {
+fn only_share_holders_can_fetch_share() {
     let consortium = Consortium::active(2);
     let mut tx = consortium.tx();
     let holder = consortium.member(0).id.as_str();
@@ -53,7 +53,7 @@ fn without_digests(consortium: &mut Consortium, created: TxId) {
 }
 
 #[test]
-fn answers_count_the_shares_and_repetitions_change_nothing() {
+fn response_counts_shares_and_ignores_duplicates() {
     let (mut consortium, created) = waiting();
     let [ada, bob, eve] = ids(&consortium);
     let shares = [&ada, &bob, &eve].map(|id| share_of(&mut consortium.tx(), id));
@@ -111,7 +111,7 @@ fn answers_count_the_shares_and_repetitions_change_nothing() {
 }
 
 #[test]
-fn a_wrong_share_is_refused_at_once_and_names_its_member() {
+fn wrong_share_is_rejected_immediately_with_member_id() {
     let (consortium, created) = waiting();
     let [ada, bob, _] = ids(&consortium);
     let mut share = share_of(&mut consortium.tx(), &bob);
@@ -134,7 +134,7 @@ fn a_wrong_share_is_refused_at_once_and_names_its_member() {
 }
 
 #[test]
-fn a_member_without_a_share_is_refused() {
+fn submission_by_member_without_share_is_rejected() {
     let (mut consortium, created) = waiting();
     without_digests(&mut consortium, created);
     let [ada, ..] = ids(&consortium);
@@ -149,7 +149,7 @@ fn a_member_without_a_share_is_refused() {
 }
 
 #[test]
-fn wrong_shares_without_digests_are_found_at_the_threshold_and_all_removed() {
+fn wrong_share_without_digest_discards_all_shares_at_threshold() {
     let (mut consortium, created) = waiting();
     without_digests(&mut consortium, created);
     let [ada, bob, _] = ids(&consortium);
@@ -179,7 +179,7 @@ fn wrong_shares_without_digests_are_found_at_the_threshold_and_all_removed() {
 }
 
 #[test]
-fn digests_of_other_shares_are_ignored() {
+fn stale_share_digests_are_ignored() {
     // Simulate an older version of cgs reissuing the shares without updating the digests.
     let (mut consortium, created) = waiting();
     let mut tx = consortium.tx();
@@ -192,7 +192,7 @@ fn digests_of_other_shares_are_ignored() {
 }
 
 #[test]
-fn the_share_of_an_owner_is_enough() {
+fn owner_share_alone_is_sufficient() {
     let mut consortium = Consortium::active(2);
     let mut tx = consortium.tx();
     let owner = consortium.member(1).id.clone();
@@ -244,7 +244,7 @@ fn the_share_of_an_owner_is_enough() {
 }
 
 #[test]
-fn requests_are_checked_before_the_share() {
+fn request_is_validated_before_share() {
     let mut consortium = open();
     let [ada, bob, _] = ids(&consortium);
     let created = recover(&mut consortium, new_identity());

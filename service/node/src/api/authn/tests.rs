@@ -36,7 +36,7 @@ fn ask(policies: &[AuthnPolicy], certificate: Option<&ClientCertificate>) -> Res
 const ALL: [AuthnPolicy; 3] = [AuthnPolicy::MemberCert, AuthnPolicy::UserCert, AuthnPolicy::Jwt];
 
 #[test]
-fn the_first_policy_that_succeeds_counts() {
+fn first_successful_policy_determines_caller() {
     let member = ask(&ALL, Some(&certificate("m1"))).unwrap();
     assert_eq!((member.policy, member.id.as_str()), (CallerPolicy::MemberCert, "m1"));
     let user = ask(&ALL, Some(&certificate("u1"))).unwrap();
@@ -47,7 +47,7 @@ fn the_first_policy_that_succeeds_counts() {
 }
 
 #[test]
-fn d12_invalid_credentials_give_anonymous_access_with_the_reason() {
+fn d12_invalid_credentials_fall_back_to_anonymous_with_reason() {
     let open = [
         AuthnPolicy::MemberCert,
         AuthnPolicy::UserCert,
@@ -77,7 +77,7 @@ fn d12_invalid_credentials_give_anonymous_access_with_the_reason() {
 }
 
 #[test]
-fn a_request_without_credentials_is_refused_as_recorded() {
+fn missing_credentials_error_matches_ccf_response() {
     let error = ask(&ALL, None).unwrap_err();
     let body: serde_json::Value = serde_json::from_str(&error.body()).unwrap();
     let detail = |policy: &str, message: &str| json!({"auth_policy": policy, "code": CODE, "message": message});
@@ -101,7 +101,7 @@ fn a_request_without_credentials_is_refused_as_recorded() {
 }
 
 #[test]
-fn an_unknown_certificate_is_refused_as_recorded() {
+fn unknown_certificate_error_matches_ccf_response() {
     let error = ask(&[AuthnPolicy::MemberCert], Some(&certificate("x"))).unwrap_err();
     assert_eq!(error.details[0].message, "Could not find matching member certificate");
     assert!(error.headers.is_empty());
@@ -132,7 +132,7 @@ fn validity_periods_are_checked_for_users_only() {
 }
 
 #[test]
-fn credentials_are_in_the_read_set_of_the_transaction() {
+fn credentials_are_in_transaction_read_set() {
     let known = certificate("m1");
     let headers = HeaderMap::new();
     let mut tx = Tx::new(state());

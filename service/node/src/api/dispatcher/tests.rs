@@ -306,7 +306,7 @@ impl World {
 }
 
 #[tokio::test]
-async fn the_application_is_closed_until_the_service_is_open() {
+async fn application_is_unavailable_until_service_opens() {
     let world = world().await;
     for path in ["/app/contracts", "/app/commit", "/app/nope", "/nope", "//node/commit"] {
         let reply = world.ask("GET", path).await;
@@ -330,7 +330,7 @@ async fn the_application_is_closed_until_the_service_is_open() {
 }
 
 #[tokio::test]
-async fn d02_the_application_version_is_served_while_the_service_is_closed() {
+async fn d02_app_version_is_served_while_service_is_closed() {
     let reply = world().await.ask("GET", "/app/version").await;
     assert_eq!(
         (reply.status, &reply.body["name"], &reply.body["buildDigest"]),
@@ -339,7 +339,7 @@ async fn d02_the_application_version_is_served_while_the_service_is_closed() {
 }
 
 #[tokio::test]
-async fn d17_accepted_members_read_and_active_ones_write() {
+async fn d17_accepted_members_can_read_and_active_members_can_write() {
     let world = world().await;
     world.open().await;
     assert_eq!(world.ask_as_member("GET", "/app/contracts", "").await.status, 200);
@@ -359,7 +359,7 @@ async fn d17_accepted_members_read_and_active_ones_write() {
 }
 
 #[tokio::test]
-async fn other_methods_are_answered_as_recorded() {
+async fn options_and_unsupported_methods_match_ccf_responses() {
     let world = world().await;
     world.open().await;
     let reply = world.ask("OPTIONS", "/app/contracts/1234").await;
@@ -380,7 +380,7 @@ async fn other_methods_are_answered_as_recorded() {
 }
 
 #[tokio::test]
-async fn requests_that_exclude_json_are_refused() {
+async fn accept_header_without_json_is_rejected() {
     let world = world().await;
     let accept = |value: &'static str| {
         let mut headers = HeaderMap::new();
@@ -395,7 +395,7 @@ async fn requests_that_exclude_json_are_refused() {
 }
 
 #[tokio::test]
-async fn governance_requires_a_known_api_version_and_a_signature() {
+async fn governance_requires_known_api_version_and_signature() {
     let world = world().await;
     for latest in ["/gov/service/info", "/gov/service/info?api-version=latest"] {
         assert_eq!(world.ask("GET", latest).await.body["status"], "Opening", "{latest}");
@@ -420,7 +420,7 @@ async fn governance_requires_a_known_api_version_and_a_signature() {
 }
 
 #[tokio::test]
-async fn transactions_have_a_status_and_a_receipt() {
+async fn transaction_status_and_receipt_are_served() {
     let world = world().await;
     let reply = world.ask("GET", "/node/commit?view_history=true").await;
     assert_eq!(
@@ -463,7 +463,7 @@ async fn proposal_previews_are_for_members_only() {
 }
 
 #[tokio::test]
-async fn a_node_describes_itself_and_the_network() {
+async fn node_reports_its_state_and_network() {
     let world = world().await;
     let id = world.dispatcher.context.service.node().node_id.clone();
     let state = world.ask("GET", "/node/state").await.body;

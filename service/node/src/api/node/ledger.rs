@@ -281,7 +281,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_are_as_recorded() {
+    fn uncommitted_transaction_errors_match_ccf() {
         let error = unavailable(TxId::new(2, 9), &QueryError::NotCommitted(Status::Unknown));
         assert_eq!((error.status, error.code), (404, "TransactionPendingOrUnknown"));
         assert_eq!(
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn d22_an_index_in_progress_is_answered_with_202() {
+    fn d22_indexing_in_progress_returns_202() {
         let output = not_yet(IndexProgress { done: 3, total: 9 });
         assert_eq!(
             (output.status, &output.headers[..]),

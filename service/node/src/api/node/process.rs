@@ -269,7 +269,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn d31_a_virtual_node_states_its_lack_of_protection() {
+    fn d31_virtual_node_warns_that_it_has_no_protection() {
         let resume = |quote: Quote| json!(describe_resume(ResumeMode::Auto, &quote, Vec::new()));
         let key = crypto::SigningKey::generate(crypto::Curve::P256).unwrap();
         let quote = Quote::of_virtual(key.public());

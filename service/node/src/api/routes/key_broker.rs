@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_key_broker_gets_headers_and_has_its_own_errors() {
+    fn header_parameters_and_error_format_are_specific_to_key_broker() {
         let mut headers = HeaderMap::new();
         for cookie in ["a=b", "c=d"] {
             headers.append(http::header::COOKIE, HeaderValue::from_static(cookie));

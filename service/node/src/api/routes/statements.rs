@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_of_a_ledger_that_read_no_json_get_problem_details() {
+    fn ledger_clients_without_json_get_problem_details() {
         let form = |path: &str, accepted: &'static str| {
             let accepted = HeaderValue::from_static(accepted);
             error_form(path, &HeaderMap::from_iter([(header::ACCEPT, accepted)])).is_some()

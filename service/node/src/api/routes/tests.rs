@@ -16,7 +16,7 @@ fn find(verb: RouteMethod, path: &str) -> Option<(String, Vec<(&'static str, Str
 }
 
 #[test]
-fn the_first_segment_names_the_actor() {
+fn first_segment_selects_actor() {
     assert_eq!(Actor::of("/node/commit"), (Actor::Node, "/commit"));
     assert_eq!(Actor::of("/app/contracts/"), (Actor::App, "/contracts/"));
     assert_eq!(Actor::of("/gov/x"), (Actor::Gov, "/x"));
@@ -35,7 +35,7 @@ fn the_first_segment_names_the_actor() {
 }
 
 #[test]
-fn a_path_begins_at_the_root() {
+fn path_must_start_with_slash() {
     assert!(find(RouteMethod::Put, "/contracts/c1").is_some());
     for rootless in ["contracts/c1", "*/contracts/c1", "+app/contracts/c1"] {
         assert_eq!(find(RouteMethod::Put, rootless), None, "{rootless}");
@@ -43,7 +43,7 @@ fn a_path_begins_at_the_root() {
 }
 
 #[test]
-fn parameters_are_taken_as_they_are() {
+fn path_parameters_are_not_decoded() {
     let (path, params) = find(RouteMethod::Put, "/app/contracts/a%20b%2Fc").unwrap();
     assert_eq!(
         (path.as_str(), params),
@@ -55,7 +55,7 @@ fn parameters_are_taken_as_they_are() {
 }
 
 #[test]
-fn a_suffix_ends_a_parameter() {
+fn literal_suffix_terminates_parameter() {
     let (path, params) = find(RouteMethod::Post, "/gov/members/proposals/p1:withdraw").unwrap();
     assert_eq!(
         (path.as_str(), params),
@@ -80,7 +80,7 @@ fn a_suffix_ends_a_parameter() {
 /// Every route that modifies state must be marked as a write. Otherwise its response could be rejected for lack of
 /// memory after the commit, and the client would not learn of the change.
 #[test]
-fn routes_that_change_something_are_known_whatever_runs_them() {
+fn mutating_routes_are_marked_as_writes_for_any_handler() {
     let writes = |verb: RouteMethod, path: &str| {
         let (actor, rest) = Actor::of(path);
         match table().find(actor, Some(verb), rest) {
@@ -215,7 +215,7 @@ fn d29_deprecated_aliases_are_served() {
 
 /// A new route is blocked until the members confirm a restart, unless it is marked as a read.
 #[test]
-fn d31_only_reads_are_served_before_a_restart_is_confirmed() {
+fn d31_only_reads_are_served_before_restart_is_confirmed() {
     let served = |caller: &Caller| {
         let changes = |route: &&ApiRoute| matches!(route.handler, RouteHandler::Write(_) | RouteHandler::Attested(_));
         let served = all().filter(changes).filter(|route| !route.awaits_members(caller));
@@ -240,7 +240,7 @@ fn d31_only_reads_are_served_before_a_restart_is_confirmed() {
 }
 
 #[test]
-fn the_allow_header_lists_the_methods() {
+fn allow_header_lists_supported_methods() {
     let table = table();
     let allow = |path: &str| match table.find(Actor::of(path).0, None, Actor::of(path).1) {
         RouteMatch::OtherMethods(resource) => resource.allow.clone(),
@@ -254,7 +254,7 @@ fn the_allow_header_lists_the_methods() {
 }
 
 #[test]
-fn every_actor_has_the_common_endpoints() {
+fn every_actor_serves_common_endpoints() {
     for actor in Actor::ALL {
         for path in ["commit", "tx", "receipt", "api"] {
             assert!(find(RouteMethod::Get, &format!("/{}/{path}", actor.name())).is_some());
@@ -263,7 +263,7 @@ fn every_actor_has_the_common_endpoints() {
 }
 
 #[test]
-fn paths_of_one_actor_are_unambiguous() {
+fn paths_are_unambiguous_within_actor() {
     let shape = |path: &str| {
         path.split('/')
             .map(|part| {
@@ -282,7 +282,7 @@ fn paths_of_one_actor_are_unambiguous() {
 
 proptest! {
     #[test]
-    fn parameters_rebuild_the_path(path in "(/(app|gov|node|contracts|members|[a-z{}:%/]{0,9})){0,7}") {
+    fn matched_parameters_reconstruct_path(path in "(/(app|gov|node|contracts|members|[a-z{}:%/]{0,9})){0,7}") {
         let table = table();
         let (actor, rest) = Actor::of(&path);
         if let RouteMatch::Route(route, params) = table.find(actor, Some(RouteMethod::Get), rest) {

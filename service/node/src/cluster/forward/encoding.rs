@@ -165,7 +165,7 @@ mod tests {
     use crate::server::http::Peer;
 
     #[test]
-    fn a_request_keeps_its_content_and_the_client_certificate() {
+    fn request_round_trip_keeps_content_and_client_certificate() {
         let key = SigningKey::generate(Curve::P384).unwrap();
         let validity = issue::Validity {
             from: 1_700_000_000,
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_response_keeps_its_content() {
+    fn response_round_trip_keeps_content() {
         let mut headers = HeaderMap::new();
         headers.insert("x-ms-ccf-transaction-id", HeaderValue::from_static("2.17"));
         let sent = response(StatusCode::CONFLICT, &headers, b"body").unwrap();

@@ -4,7 +4,7 @@ use serde_json::json;
 use super::*;
 
 #[test]
-fn the_ledger_says_which_nodes_belong_to_the_group() {
+fn node_statuses_are_read_from_ledger() {
     let mut tx = Tx::new(State::default());
     let records = [
         ("a", json!({ "status": "Trusted" })),

@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn d28_a_nonce_is_good_once_and_for_five_minutes() {
+    fn d28_nonce_is_single_use_and_expires_after_five_minutes() {
         let nonces = Nonces::new([7; 32]);
         let one = nonces.issue().unwrap();
         let two = nonces.issue().unwrap();
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn d28_nonces_of_others_are_unknown() {
+    fn d28_foreign_and_forged_nonces_are_rejected() {
         let nonces = Nonces::new([7; 32]);
         let others = Nonces::new([8; 32]);
         let mut forged = nonces.issue().unwrap();
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn d28_what_the_evidence_does_not_bind_is_not_used_up() {
+    fn d28_nonce_not_bound_by_evidence_is_not_consumed() {
         let nonces = Nonces::new([7; 32]);
         let nonce = nonces.issue().unwrap();
         let bound = |nonce: &[u8; 32]| Bound::ReportData(format!("{}{}", "ab".repeat(32), hex::encode(nonce)));

@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_may_say_who_decides_is_a_change() {
+    fn tables_that_may_affect_voting_count_as_changes() {
         let changes = |table: &str| {
             let state = after(&State::default(), &[(table, "k", "v".into())]);
             assert_eq!(last_change(&state, 1), None, "{table}");
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cause_is_the_request_of_the_transaction_that_changed_it() {
+    fn triggering_request_comes_from_changing_transaction() {
         let key = SigningKey::generate(Curve::P256).unwrap();
         let signed =
             |at: i64| BASE64_STANDARD.encode(cose::sign_governance(&key, "m", "ballot", at, None, b"{}").unwrap());
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn an_effect_is_known_until_something_that_was_read_changes() {
+    fn preview_is_cached_until_read_set_changes() {
         let cache = PreviewCache::default();
         let state = State::default();
         let mut tx = Tx::new(state.clone());
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_bounded() {
+    fn preview_cache_memory_is_bounded() {
         let cache = PreviewCache::default();
         let state = State::default();
         let remember = |name: String, text: &str| {

@@ -246,7 +246,7 @@ fn run<T>(future: impl Future<Output = T>) -> T {
 }
 
 #[test]
-fn every_answered_rekey_survives_power_losses() {
+fn acknowledged_rekeys_survive_power_loss() {
     let seeds: Vec<u64> = (0..60).step_by(one_in(4)).collect();
     let all = run(async {
         let mut all = Answered::default();
@@ -268,7 +268,7 @@ fn every_answered_rekey_survives_power_losses() {
 
 /// If a secret were used before it is durable, it could be lost along with every transaction after the rekey.
 #[test]
-fn the_secret_in_waiting_is_synced_before_it_is_used() {
+fn prepared_secret_is_synced_before_use() {
     for what in ["content of a replaced file", "name of a replaced file"] {
         let is_about_it = |why: String| why.contains("ledger_secrets.sealed");
         let noticed = (0..300).any(|seed| run(live(seed, Some(what))).is_err_and(is_about_it));
@@ -277,7 +277,7 @@ fn the_secret_in_waiting_is_synced_before_it_is_used() {
 }
 
 #[tokio::test]
-async fn one_prepared_secret_serves_all_attempts() {
+async fn rekey_attempts_share_one_prepared_secret() {
     let disk = new_disk();
     let keys = Keys::new();
     let secrets = keys.start(&disk).await.unwrap();
@@ -317,7 +317,7 @@ async fn one_prepared_secret_serves_all_attempts() {
 
 /// If the disk is full when the next secret must be stored, no decision is made and nothing is lost.
 #[tokio::test]
-async fn a_secret_that_cannot_be_stored_is_not_used() {
+async fn secret_that_cannot_be_stored_is_not_used() {
     let disk = new_disk();
     let keys = Keys::new();
     let secrets = keys.start(&disk).await.unwrap();
@@ -334,7 +334,7 @@ async fn a_secret_that_cannot_be_stored_is_not_used() {
 
 /// Simulates a host that replaces the ledger secrets file with a copy from a different point in time.
 #[tokio::test]
-async fn an_outdated_or_foreign_file_of_secrets_is_refused_by_name() {
+async fn outdated_or_foreign_secrets_file_is_rejected_by_name() {
     let mut disk = new_disk();
     let keys = Keys::new();
     let mut files = Vec::new();
@@ -372,7 +372,7 @@ async fn an_outdated_or_foreign_file_of_secrets_is_refused_by_name() {
 }
 
 #[test]
-fn a_later_process_has_the_same_key() {
+fn encryption_key_survives_restart() {
     let directory = tempfile::tempdir().unwrap();
     let keystore = || Arc::new(Keystore::open(Arc::new(disk::RealDisk), directory.path().to_owned()).unwrap());
     let before = EncryptionKey::default();

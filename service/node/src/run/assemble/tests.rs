@@ -276,7 +276,7 @@ async fn recover(fixture: &Fixture, earlier: &Certificate) -> Running {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_service_without_keys_is_recovered_with_shares() {
+async fn service_without_keys_is_recovered_with_shares() {
     let mut fixture = Fixture::new();
     let node = Running::start(&fixture).await;
     node.activate(&fixture).await;
@@ -343,7 +343,7 @@ async fn a_service_without_keys_is_recovered_with_shares() {
 
 /// Recovery retries in place, because the members would have to vote and submit their shares again after a restart.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_recovery_continues_once_a_damaged_file_is_replaced() {
+async fn recovery_continues_after_damaged_file_is_replaced() {
     let mut fixture = Fixture::new();
     let node = Running::start(&fixture).await;
     node.activate(&fixture).await;

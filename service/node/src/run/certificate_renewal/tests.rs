@@ -133,7 +133,7 @@ impl World {
 }
 
 #[tokio::test]
-async fn d38_a_voted_node_certificate_is_presented_everywhere() {
+async fn d38_voted_node_certificate_is_presented_everywhere() {
     let mut world = World::new().await;
     world.renewer.apply_ledger();
     let voted = world.endorsed(Validity {
@@ -157,7 +157,7 @@ async fn d38_a_voted_node_certificate_is_presented_everywhere() {
 }
 
 #[tokio::test]
-async fn d38_a_voted_service_certificate_is_presented_and_survives_a_restart() {
+async fn d38_voted_service_certificate_is_presented_and_survives_restart() {
     let mut world = World::new().await;
     world.renewer.apply_ledger();
     let key = &world.renewer.identity.service_key;
@@ -219,7 +219,7 @@ async fn d38_certificates_for_other_keys_are_rejected() {
 }
 
 #[tokio::test]
-async fn d38_a_node_renews_its_certificate_in_time_and_as_long_as_the_members_allow() {
+async fn d38_node_renews_certificate_in_time_up_to_maximum_validity() {
     let mut world = World::new().await;
     let first = world.current().endorsed.clone();
     assert_eq!(first.not_after() - first.not_before(), 90 * DAY - 1);
@@ -255,7 +255,7 @@ async fn d38_a_node_renews_its_certificate_in_time_and_as_long_as_the_members_al
 }
 
 #[tokio::test]
-async fn d38_the_primary_renews_the_certificates_of_other_trusted_nodes() {
+async fn d38_primary_renews_certificates_of_other_trusted_nodes() {
     let mut world = World::new().await;
     let service = world.current().service.clone();
     let service_key = &world.renewer.identity.service_key;
@@ -300,7 +300,7 @@ async fn d38_the_primary_renews_the_certificates_of_other_trusted_nodes() {
 }
 
 #[tokio::test]
-async fn d38_a_certificate_that_the_members_renewed_is_not_renewed_again() {
+async fn d38_certificate_renewed_by_members_is_not_renewed_again() {
     let mut world = World::new().await;
     let now = NOW + 61 * DAY;
     let voted = world.endorsed(Validity { from: now, days: 300 });
@@ -314,7 +314,7 @@ async fn d38_a_certificate_that_the_members_renewed_is_not_renewed_again() {
 
 /// Covers a machine that boots with a wrong clock, which is corrected soon after.
 #[tokio::test]
-async fn d38_a_start_keeps_a_good_certificate() {
+async fn d38_restart_keeps_valid_certificate() {
     let world = World::new().await;
     let founded = world.current();
     let world = world.again(NOW + DAY / 2).await;
@@ -345,7 +345,7 @@ async fn d38_a_start_keeps_a_good_certificate() {
 }
 
 #[tokio::test]
-async fn d38_a_certificate_of_the_future_is_due_as_soon_as_the_clock_is_right() {
+async fn d38_future_dated_certificate_is_due_once_clock_is_corrected() {
     let mut world = World::new().await;
     let ahead = NOW + 4000 * DAY;
     world.renewer.look(|| ahead).await;
@@ -356,7 +356,7 @@ async fn d38_a_certificate_of_the_future_is_due_as_soon_as_the_clock_is_right() 
 
 /// Clients with slightly slow clocks must be able to connect to a node that has only just been created or started.
 #[tokio::test]
-async fn d38_new_certificates_are_valid_for_clocks_that_are_behind() {
+async fn d38_new_certificates_are_backdated_for_slow_clocks() {
     let world = World::new().await;
     let founded = world.current();
     let now = NOW + DAY;
@@ -371,7 +371,7 @@ async fn d38_new_certificates_are_valid_for_clocks_that_are_behind() {
 /// The host sets the clock ahead and later corrects it. Unless the certificate is replaced, clients would reject the
 /// node until that future date.
 #[tokio::test]
-async fn d38_a_certificate_of_a_clock_that_was_ahead_is_replaced() {
+async fn d38_certificate_issued_while_clock_was_ahead_is_replaced() {
     let mut world = World::new().await;
     let ahead = NOW + 4000 * DAY;
     world.renewer.check(ahead).await;
@@ -388,7 +388,7 @@ async fn d38_a_certificate_of_a_clock_that_was_ahead_is_replaced() {
 
 /// Members may take longer to complete a recovery than the node certificate is valid for.
 #[tokio::test]
-async fn d38_a_node_renews_its_certificate_during_a_recovery() {
+async fn d38_node_renews_certificate_during_recovery() {
     let mut fixture = Fixture::new();
     let started = fixture.start_at(NOW).await.unwrap();
     open_service(&started).await;
@@ -404,7 +404,7 @@ async fn d38_a_node_renews_its_certificate_during_a_recovery() {
 }
 
 #[tokio::test]
-async fn d38_a_node_that_was_removed_renews_nothing() {
+async fn d38_retired_node_does_not_renew_certificate() {
     let mut world = World::new().await;
     let id = world.renewer.node.node_id.clone();
     world
@@ -416,7 +416,7 @@ async fn d38_a_node_that_was_removed_renews_nothing() {
 }
 
 #[tokio::test]
-async fn d38_a_service_resumes_past_the_end_of_its_certificates() {
+async fn d38_service_resumes_after_certificates_expire() {
     let world = World::new().await;
     assert_eq!(world.current().warnings(NOW), Vec::<String>::new());
     let service = world.current().service.clone();
@@ -438,7 +438,7 @@ async fn d38_a_service_resumes_past_the_end_of_its_certificates() {
 }
 
 #[tokio::test]
-async fn d38_expiry_is_announced_in_time() {
+async fn d38_expiry_warnings_are_issued_in_time() {
     let world = World::new().await;
     let shown = world.current();
     let day = |days: i64| NOW + days * DAY;
@@ -484,7 +484,7 @@ fn accepts(root: &Certificate, chain: &[Vec<u8>], now: i64) -> bool {
 }
 
 #[tokio::test]
-async fn pods_that_know_only_their_authority_accept_the_node_after_a_renewal() {
+async fn pods_trusting_only_pod_ca_accept_node_after_renewal() {
     let mut world = World::new().await;
     world.renewer.apply_ledger();
     assert_eq!(

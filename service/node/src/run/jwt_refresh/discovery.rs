@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn keys_for_both_versions_of_entra_tokens_are_found_by_either_url() {
+    async fn keys_for_both_entra_token_versions_are_found_from_either_url() {
         let (name, keys) = keys_of("https://login.microsoftonline.com/t1/v2.0", &entra())
             .await
             .unwrap();
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn the_document_url_extends_the_issuer() {
+    fn discovery_url_is_derived_from_issuer() {
         for issuer in ["https://idp.example.com/x", "https://idp.example.com/x/"] {
             assert_eq!(
                 document_url(issuer).unwrap(),
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_document_must_be_that_of_the_issuer() {
+    fn discovery_document_must_match_issuer() {
         let issuer = "https://idp.example.com/x/";
         let found = read(
             issuer,

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_of_the_system_are_read() {
+    fn proc_files_are_parsed() {
         assert_eq!(kilobytes("Name:\tx\nVmRSS:\t  12 kB\n", "VmRSS:"), Some(12 * 1024));
         assert_eq!(
             descriptors("Limit  Soft\nMax open files            1024   4096  files\n"),

@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_body_holds_memory_for_the_bytes_that_have_arrived() {
+    fn body_reserves_memory_only_for_received_bytes() {
         let limiter = Limiter::new(Limit::bytes("bodies", 64 << 10));
         let mut body = BodyMemory {
             limiter: &limiter,

@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn empty_lines_are_not_read_without_end() {
+    async fn leading_empty_lines_are_limited() {
         let many = "\r\n".repeat(1 << 20);
         let Opening::Other(bytes) = opening(many.as_bytes()).await else {
             panic!("taken for HTTP")

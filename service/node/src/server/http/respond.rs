@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_are_in_order() {
+    fn headers_are_sorted() {
         let output = Output::new(202, Body::Text("later".into()))
             .with_header("retry-after", "3")
             .with_header("cache-control", "no-cache");
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn responses_without_content_have_no_length() {
+    fn no_content_responses_have_no_content_length() {
         assert_eq!(
             names(&respond(Output::no_content(), Some(TxId::new(2, 17)))),
             ["x-ms-ccf-transaction-id"]
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_are_json() {
+    fn error_responses_are_json() {
         let error = ApiError::new(405, "UnsupportedHttpVerb", "no").with_header("allow", "OPTIONS, GET");
         let response = refuse_in(&HttpInterface::new(&settings()), &error, ErrorForm::JSON);
         assert_eq!(names(&response), ["allow", "content-length", "content-type"]);
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn transaction_ids_of_any_size_are_written() {
+    fn transaction_ids_of_any_size_are_formatted() {
         for id in [TxId::default(), TxId::new(2, 10), TxId::new(u64::MAX, u64::MAX)] {
             assert_eq!(transaction_id(id), id.to_string());
         }

@@ -255,7 +255,7 @@ async fn one(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), request: &str) 
 }
 
 #[tokio::test]
-async fn an_answer_has_lower_case_headers_in_order_and_no_others() {
+async fn response_has_only_sorted_lower_case_headers() {
     let server = server().await;
     let text = server.exchange(b"GET /a HTTP/1.1\r\nHost: x\r\n\r\n").await;
     assert_eq!(
@@ -266,7 +266,7 @@ async fn an_answer_has_lower_case_headers_in_order_and_no_others() {
 }
 
 #[tokio::test]
-async fn possession_of_a_client_certificate_is_proven() {
+async fn client_certificate_requires_proof_of_possession() {
     let server = server().await;
     let client = client();
     let mut stream = server.connect(Some(&client), b"http/1.1").await.unwrap();
@@ -288,7 +288,7 @@ async fn possession_of_a_client_certificate_is_proven() {
 }
 
 #[tokio::test]
-async fn the_certificate_of_the_node_can_be_replaced_while_it_runs() {
+async fn node_certificate_can_be_replaced_while_serving() {
     let server = server().await;
     let mut before = server.connect(None, b"http/1.1").await.unwrap();
     let key = SigningKey::generate(Curve::P384).unwrap();
@@ -326,7 +326,7 @@ async fn http2_is_used_with_clients_that_prefer_it() {
 }
 
 #[tokio::test]
-async fn pipelined_requests_and_http_1_0_are_answered() {
+async fn pipelined_and_http_1_0_requests_are_served() {
     let server = server().await;
     let text = server.exchange(b"GET /1 HTTP/1.1\r\n\r\nGET /2 HTTP/1.1\r\n\r\n").await;
     assert!(text.contains("GET /1 0") && text.ends_with("GET /2 0 nobody"), "{text}");
@@ -352,7 +352,7 @@ async fn chunked_bodies_and_expect_continue_are_supported() {
 }
 
 #[tokio::test]
-async fn a_body_that_is_too_large_is_refused_while_it_is_sent() {
+async fn oversized_body_is_rejected_during_upload() {
     let server = server().await;
     let expected = "{\"error\":{\"code\":\"RequestBodyTooLarge\",\"message\":\"HTTP request body is too large (max size \
                     allowed: 100KB)\"}}";
@@ -437,7 +437,7 @@ async fn concurrent_uploads_use_bounded_memory() {
 
 /// An incomplete upload reserves memory for the received part, not for the announced length.
 #[tokio::test]
-async fn incomplete_uploads_reserve_only_their_received_part() {
+async fn incomplete_uploads_reserve_only_received_bytes() {
     let server = server().await;
     let _others = server
         .interface
@@ -487,7 +487,7 @@ async fn error_responses_use_bounded_memory() {
 /// A client of a third-party protocol would lose the reason for a rejection if the error came in a format that it
 /// cannot parse.
 #[tokio::test]
-async fn requests_that_reach_no_handler_are_refused_in_the_form_of_their_protocol() {
+async fn server_level_errors_use_error_format_of_protocol() {
     let server = server().await;
     let text = server
         .exchange(b"POST /other-protocol HTTP/1.1\r\ncontent-length: 99999999\r\n\r\n")
@@ -497,7 +497,7 @@ async fn requests_that_reach_no_handler_are_refused_in_the_form_of_their_protoco
 }
 
 #[tokio::test]
-async fn too_large_headers_are_refused_by_name() {
+async fn oversized_headers_are_rejected_by_name() {
     let server = server().await;
     let large = format!("GET / HTTP/1.1\r\nx-large: {}\r\n\r\n", "a".repeat(20_000));
     let text = server.exchange(large.as_bytes()).await;
@@ -530,7 +530,7 @@ async fn too_large_headers_are_refused_by_name() {
 }
 
 #[tokio::test]
-async fn an_event_stream_ends_with_its_client() {
+async fn event_stream_ends_when_client_disconnects() {
     let server = server().await;
     let mut stream = server.connect(None, b"http/1.1").await.unwrap();
     stream.write_all(b"GET /follow HTTP/1.1\r\n\r\n").await.unwrap();
@@ -551,7 +551,7 @@ async fn an_event_stream_ends_with_its_client() {
 }
 
 #[tokio::test]
-async fn other_protocols_get_a_400_response() {
+async fn non_http_data_gets_400_response() {
     let server = server().await;
     for garbage in ["hello world\r\n\r\n", "get /node/commit HTTP/1.1\r\n\r\n"] {
         let text = server.exchange(garbage.as_bytes()).await;
@@ -573,7 +573,7 @@ async fn other_protocols_get_a_400_response() {
 }
 
 #[tokio::test]
-async fn an_interface_without_tls_speaks_both_protocols() {
+async fn plaintext_interface_supports_http1_and_http2() {
     let server = serve_with(
         RpcInterface {
             authority: Authority::Unsecured,

@@ -41,7 +41,7 @@ fn published() -> PublicKey {
 }
 
 #[tokio::test]
-async fn the_evidence_binds_the_node_key_and_defines_the_join_policy() {
+async fn evidence_binds_node_key_and_defines_join_policy() {
     let fixture = with_evidence("caci/signing/attestation.json", json!({}));
     let node = attested(&fixture).await.unwrap().unwrap();
     assert_eq!(*node.node_key().unwrap().public(), published());
@@ -70,12 +70,12 @@ async fn the_evidence_binds_the_node_key_and_defines_the_join_policy() {
 }
 
 #[tokio::test]
-async fn a_virtual_node_has_no_evidence() {
+async fn virtual_node_has_no_evidence() {
     assert!(attested(&Fixture::new()).await.unwrap().is_none());
 }
 
 #[test]
-fn servers_of_certificates_are_configured_as_for_ccf() {
+fn endorsement_servers_use_ccf_config_format() {
     let servers =
         json!([{}, {"type": "AMD", "url": "cache:8443", "max_retries_count": 0, "max_client_response_size": "1MB"}]);
     let fixture = with_evidence(
@@ -91,7 +91,7 @@ fn servers_of_certificates_are_configured_as_for_ccf() {
 }
 
 #[tokio::test]
-async fn a_node_does_not_start_without_evidence() {
+async fn tee_node_does_not_start_without_valid_evidence() {
     let policy = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(policy.path(), "YW5vdGhlcg==").unwrap();
     let with_policy = json!({"snp_security_policy_file": policy.path()});
@@ -139,7 +139,7 @@ async fn a_node_does_not_start_without_evidence() {
 }
 
 #[tokio::test]
-async fn d31_a_protected_node_does_not_resume_and_stores_no_sealing_key() {
+async fn d31_tee_node_without_derived_keys_stores_no_key_and_cannot_resume() {
     let fixture = with_evidence("caci/signing/attestation.json", json!({}));
     let started = fixture.start_at(NOW).await.unwrap();
     assert_eq!(started.node.node_id, published().id());
@@ -161,7 +161,7 @@ async fn d31_a_protected_node_does_not_resume_and_stores_no_sealing_key() {
 }
 
 #[tokio::test]
-async fn a_protected_node_comes_back_by_recovery() {
+async fn tee_node_without_derived_keys_returns_through_recovery() {
     let mut fixture = with_evidence("caci/signing/attestation.json", json!({}));
     let started = fixture.start_at(NOW).await.unwrap();
     open_service(&started).await;

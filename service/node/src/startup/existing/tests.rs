@@ -45,7 +45,7 @@ const KEYS: &str = "ledger.state/identity.sealed";
 const LEDGER: &str = "ledger/ledger_1";
 
 #[test]
-fn relative_paths_do_not_lead_past_a_service() {
+fn wrong_working_directory_for_existing_service_is_rejected() {
     for left in [KEYS, LEDGER] {
         let machine = Machine::new(left);
         let why = machine.check("other", "../s/node.json", |_, _| ()).unwrap_err();
@@ -68,7 +68,7 @@ fn relative_paths_do_not_lead_past_a_service() {
 }
 
 #[test]
-fn a_first_start_is_one_wherever_it_happens() {
+fn first_start_allowed_from_any_directory() {
     let machine = Machine::new("ledger/lost+found/x");
     for (here, file) in [
         ("s", "node.json"),
@@ -100,7 +100,7 @@ fn a_first_start_is_one_wherever_it_happens() {
 }
 
 #[test]
-fn a_folder_with_a_space_is_one_word_of_the_command() {
+fn directory_with_space_is_quoted_in_suggested_command() {
     let machine = Machine::new(KEYS);
     fs::rename(machine.path("s"), machine.path("my service")).unwrap();
     let why = machine

@@ -355,7 +355,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn redirects_lead_to_the_same_path_over_tls() {
+    fn redirects_must_use_https_and_same_path() {
         let to = |location: &str| authority(location, "/node/join");
         assert_eq!(to("https://node2:8080/node/join").as_deref(), Some("node2:8080"));
         assert_eq!(to("https://node2/node/join").as_deref(), Some("node2:443"));
@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn only_busy_services_are_asked_again() {
+    fn only_temporary_errors_are_retryable() {
         let body = br#"{"error":{"code":"InvalidQuote","message":"no \u001b[1m"}}"#;
         let refused = Failure::Refused {
             code: "InvalidQuote".into(),

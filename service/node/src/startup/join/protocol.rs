@@ -300,7 +300,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn invalid_requests_are_refused_by_member() {
+    fn invalid_requests_are_rejected_with_field_name() {
         let (public, _) = crypto::wrap::generate_rsa_pair().unwrap();
         let good = request(&public);
         JoinRequest::parse(good.to_string().as_bytes()).unwrap();

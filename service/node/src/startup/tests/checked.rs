@@ -18,7 +18,7 @@ impl Fixture {
 }
 
 #[tokio::test]
-async fn a_check_tells_what_a_start_would_do_and_changes_nothing() {
+async fn check_reports_start_effect_and_changes_nothing() {
     let mut fixture = Fixture::new();
     assert_eq!(fixture.checked(), Ok(StartEffect::Create));
     fixture.run().await;
@@ -53,7 +53,7 @@ async fn a_check_tells_what_a_start_would_do_and_changes_nothing() {
 }
 
 #[test]
-fn a_check_refuses_what_a_start_refuses() {
+fn check_rejects_what_startup_rejects() {
     let mut fixture = Fixture::new();
     let file = fixture.path("constitution.js");
     fs::write(&file, "refused").unwrap();

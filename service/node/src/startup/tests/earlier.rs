@@ -15,7 +15,7 @@ impl Fixture {
 }
 
 #[tokio::test]
-async fn a_service_with_emptied_directories_is_not_replaced_without_the_option() {
+async fn emptied_service_is_not_replaced_without_new_service_flag() {
     let mut fixture = Fixture::new();
     let founded = fixture.run().await;
     fixture.empty();
@@ -52,7 +52,7 @@ async fn a_service_with_emptied_directories_is_not_replaced_without_the_option()
 }
 
 #[tokio::test]
-async fn a_first_start_needs_no_option() {
+async fn first_start_needs_no_new_service_flag() {
     let fixture = Fixture::new();
     // Create an empty certificate file, as a container needs for a file mount.
     fs::write(fixture.path("service_cert.pem"), "").unwrap();
@@ -63,7 +63,7 @@ async fn a_first_start_needs_no_option() {
 }
 
 #[tokio::test]
-async fn snapshots_without_their_service_are_named() {
+async fn startup_rejects_orphaned_snapshots() {
     let mut fixture = Fixture::new();
     fs::create_dir(fixture.path("snapshots")).unwrap();
     let snapshot = fixture.path("snapshots/snapshot_5_6.committed");
@@ -83,7 +83,7 @@ async fn snapshots_without_their_service_are_named() {
 
 /// The configuration file is in a separate directory, and refers to member certificates that are next to the ledger.
 #[tokio::test]
-async fn a_service_beside_the_files_of_its_configuration_is_found() {
+async fn service_next_to_configured_files_is_detected() {
     let fixture = Fixture::new();
     fixture.run().await;
     let elsewhere = tempfile::tempdir().unwrap();

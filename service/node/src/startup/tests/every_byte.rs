@@ -211,7 +211,7 @@ fn start(
 }
 
 #[test]
-fn every_byte_that_a_start_reads_counts_or_is_listed() {
+fn startup_detects_every_modified_byte_unless_listed_as_harmless() {
     let scene = scene();
     let read = |directory: &str| {
         files(&scene.0, Path::new(directory))
@@ -245,7 +245,7 @@ fn every_byte_that_a_start_reads_counts_or_is_listed() {
 
 /// The last entry is a special case, because no signature covers it and the Raft log has no copy of it.
 #[test]
-fn the_last_entry_of_a_ledger_that_ends_with_a_chunk_counts() {
+fn modified_last_entry_of_completed_chunk_is_detected() {
     let disk = SimDisk::new();
     let mut clients = Clients::default();
     NODE.live_until_the_log_is_cut(&disk, &mut clients, &[("a", |write| write.with_chunk_after())]);

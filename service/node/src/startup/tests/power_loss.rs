@@ -87,7 +87,7 @@ fn places(scenes: &[Scene]) -> Vec<(&Scene, u64)> {
 }
 
 #[test]
-fn the_power_may_fail_at_every_operation_of_a_start() {
+fn startup_survives_power_loss_at_every_disk_operation() {
     let scenes = scenes();
     let all = places(&scenes);
     assert!(all.len() > 150, "{} operations", all.len());
@@ -100,7 +100,7 @@ fn the_power_may_fail_at_every_operation_of_a_start() {
 }
 
 #[test]
-fn every_sync_of_a_start_is_needed() {
+fn every_sync_during_startup_is_necessary() {
     let scenes = scenes();
     let mut all = places(&scenes);
     // Try the last operations first, because more depends on a sync the later the power fails.

@@ -138,7 +138,7 @@ impl Fixture {
 }
 
 #[tokio::test]
-async fn d31_a_protected_node_restarts_with_its_keys_and_new_evidence() {
+async fn d31_tee_node_restarts_with_same_keys_and_new_evidence() {
     let guest = Guest::new();
     let fixture = Fixture::in_guest(&guest);
     let first = fixture.start().await.unwrap();
@@ -198,7 +198,7 @@ async fn d31_a_protected_node_restarts_with_its_keys_and_new_evidence() {
 }
 
 #[tokio::test]
-async fn only_the_same_guest_on_the_same_processor_opens_the_keys() {
+async fn only_same_guest_on_same_cpu_can_unseal_keys() {
     let guest = Guest::new();
     let mut fixture = Fixture::in_guest(&guest);
     let started = fixture.start().await.unwrap();
@@ -238,7 +238,7 @@ async fn only_the_same_guest_on_the_same_processor_opens_the_keys() {
 }
 
 #[tokio::test]
-async fn keys_are_sealed_again_after_a_firmware_update() {
+async fn keys_are_resealed_after_firmware_update() {
     let guest = Guest::new();
     let mut fixture = Fixture::in_guest(&guest);
     let service = fixture.run().await;
@@ -262,7 +262,7 @@ async fn keys_are_sealed_again_after_a_firmware_update() {
 }
 
 #[tokio::test]
-async fn a_damaged_sealing_key_is_refused_by_name() {
+async fn corrupt_sealing_key_is_rejected_by_name() {
     let fixture = Fixture::in_guest(&Guest::new());
     let service = fixture.run().await;
     let file = fixture.state(SEALED_KEY);
@@ -297,7 +297,7 @@ async fn a_damaged_sealing_key_is_refused_by_name() {
 
 /// After a firmware update, the restart rewrites the sealing key file.
 #[test]
-fn the_power_may_fail_at_every_operation_of_a_protected_restart() {
+fn tee_restart_survives_power_loss_at_every_disk_operation() {
     let guest = Guest::new();
     let mut before = Node::new();
     let mut after = Node::new();

@@ -28,7 +28,7 @@ impl Fixture {
 }
 
 #[tokio::test]
-async fn a_recovery_needs_the_ledger_of_a_service_that_was_open() {
+async fn recovery_requires_ledger_of_previously_open_service() {
     let mut fixture = Fixture::new();
     fixture.set_recover(None);
     assert!(fixture.refused().await.contains("contains no ledger"));
@@ -45,7 +45,7 @@ async fn a_recovery_needs_the_ledger_of_a_service_that_was_open() {
 }
 
 #[tokio::test]
-async fn another_earlier_identity_than_that_of_the_ledger_is_refused() {
+async fn recovery_rejects_previous_identity_that_differs_from_ledger() {
     let mut fixture = Fixture::new();
     let own = fixture.run_open().await;
     let other = Fixture::new().run_open().await;
@@ -59,7 +59,7 @@ async fn another_earlier_identity_than_that_of_the_ledger_is_refused() {
 }
 
 #[tokio::test]
-async fn a_service_with_its_keys_is_restarted_instead() {
+async fn service_with_intact_keys_is_restarted_instead_of_recovered() {
     let mut fixture = Fixture::new();
     let earlier = fixture.run_open().await;
     fixture.set_recover(None);
@@ -87,7 +87,7 @@ async fn a_service_with_its_keys_is_restarted_instead() {
 }
 
 #[tokio::test]
-async fn an_unfinished_recovery_begins_anew() {
+async fn unfinished_recovery_starts_over() {
     let mut fixture = Fixture::new();
     fixture.run_open().await;
     fixture.remove(&fixture.state("sealing.key"));
@@ -101,7 +101,7 @@ async fn an_unfinished_recovery_begins_anew() {
 }
 
 #[tokio::test]
-async fn a_service_that_restarts_by_recovery_only_is_recovered_with_its_keys() {
+async fn recovery_resume_mode_recovers_even_with_intact_keys() {
     let mut fixture = Fixture::new();
     fixture.config["command"]["start"]["resume"] = json!("recovery");
     let earlier = fixture.run_open().await;
@@ -167,7 +167,7 @@ fn interrupt((disk, clients): &(SimDisk, Clients), operation: u64) -> Result<(),
 }
 
 #[test]
-fn the_power_may_fail_at_every_operation_of_a_recovery() {
+fn recovery_survives_power_loss_at_every_disk_operation() {
     let scene = scene();
     let whole = scene.0.copy();
     RECOVERING.live(&whole, &mut scene.1.clone(), &[]).unwrap();

@@ -22,7 +22,7 @@ impl Fixture {
 }
 
 #[tokio::test]
-async fn a_volume_with_unrelated_files_counts_as_empty() {
+async fn volume_with_unrelated_files_counts_as_empty() {
     let fixture = Fixture::new();
     for directory in [LEDGER, "data/ledger.state", "snapshots"] {
         fs::create_dir_all(fixture.path(directory).join("lost+found")).unwrap();
@@ -36,7 +36,7 @@ async fn a_volume_with_unrelated_files_counts_as_empty() {
 }
 
 #[tokio::test]
-async fn copies_beside_the_ledger_are_left_alone() {
+async fn chunk_copies_in_ledger_directory_are_left_alone() {
     let fixture = Fixture::new();
     let chunk = fixture.with_complete_chunk().await;
     let founded = fixture.run().await;
@@ -63,7 +63,7 @@ async fn copies_beside_the_ledger_are_left_alone() {
 }
 
 #[tokio::test]
-async fn a_renamed_chunk_is_reported_by_name() {
+async fn renamed_chunk_is_reported_by_name() {
     let fixture = Fixture::new();
     let chunk = fixture.path(LEDGER).join(fixture.with_complete_chunk().await);
     fixture.run().await;

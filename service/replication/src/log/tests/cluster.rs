@@ -137,7 +137,7 @@ fn distinct(machine: &Machine) -> Vec<Batch> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_leader_loses_no_acknowledged_batch() {
+async fn acknowledged_batches_survive_leader_loss() {
     tokio::time::timeout(Duration::from_secs(60), lose_the_leader())
         .await
         .unwrap();

@@ -138,7 +138,7 @@ fn run(seed: u64, ignored: Option<&'static str>) -> Result<BTreeSet<&'static str
 }
 
 #[test]
-fn a_crash_loses_nothing_that_was_acknowledged() {
+fn crash_loses_no_acknowledged_records() {
     for seed in 0..400 {
         run(seed, None).unwrap();
     }

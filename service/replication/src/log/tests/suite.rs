@@ -104,11 +104,11 @@ impl StoreBuilder<TypeConfig, SegmentLog, Machine, TempDir> for Kept {
 }
 
 #[test]
-fn passes_the_suite_of_openraft_when_reopened_before_every_call() {
+fn passes_openraft_suite_when_reopened_before_every_call() {
     Suite::test_all(Anew).unwrap();
 }
 
 #[test]
-fn passes_the_suite_of_openraft() {
+fn passes_openraft_suite() {
     Suite::test_all(Kept).unwrap();
 }

@@ -72,7 +72,7 @@ fn every_flipped_bit_is_rejected_or_truncates_the_last_frame() {
 }
 
 #[test]
-fn a_torn_last_frame_is_cut_and_reported() {
+fn torn_last_frame_is_removed_and_reported() {
     let disk = log();
     let last = disk.list(Path::new("/log")).unwrap().len() as u64;
     let good = disk.read(&path(last)).unwrap();
@@ -130,7 +130,7 @@ fn frames_cannot_be_dropped_repeated_or_reordered() {
 }
 
 #[test]
-fn frames_inside_a_batch_do_not_hide_a_torn_frame() {
+fn frames_embedded_in_batch_do_not_hide_torn_frame() {
     let disk = log();
     let last = disk.list(Path::new("/log")).unwrap().len() as u64;
     let forged = disk.read(&path(last)).unwrap();
@@ -162,7 +162,7 @@ fn frames_inside_a_batch_do_not_hide_a_torn_frame() {
 }
 
 #[test]
-fn another_key_is_named_as_such() {
+fn wrong_key_is_reported_as_wrong_key() {
     let disk = log();
     let mut options = options(SEGMENT);
     options.mac_key[0] ^= 1;
@@ -171,7 +171,7 @@ fn another_key_is_named_as_such() {
 }
 
 #[test]
-fn a_segment_of_another_log_with_the_same_key_does_not_fit() {
+fn segment_from_other_log_with_same_key_is_rejected() {
     let disk = log();
     let other = SimDisk::new();
     let (mut log, _) = open(&other, SEGMENT).unwrap();
@@ -184,7 +184,7 @@ fn a_segment_of_another_log_with_the_same_key_does_not_fit() {
 }
 
 #[test]
-fn a_missing_segment_is_named() {
+fn missing_segment_is_reported() {
     let disk = log();
     disk.remove(&path(2)).unwrap();
     let refused = refusal(&disk);
@@ -204,7 +204,7 @@ fn a_missing_segment_is_named() {
 }
 
 #[test]
-fn a_renamed_segment_is_refused() {
+fn renamed_segment_is_rejected() {
     let disk = log();
     disk.remove(&path(1)).unwrap();
     disk.rename(&path(2), &path(1)).unwrap();
@@ -213,7 +213,7 @@ fn a_renamed_segment_is_refused() {
 }
 
 #[test]
-fn an_unknown_version_is_named() {
+fn unknown_format_version_is_reported() {
     let disk = log();
     change(&disk, 2, |bytes| bytes[12] = 2);
     let refused = refusal(&disk);
@@ -225,7 +225,7 @@ fn an_unknown_version_is_named() {
 }
 
 #[test]
-fn damage_is_named_with_file_offset_and_index() {
+fn damage_is_reported_with_file_offset_and_index() {
     let disk = log();
     let mut begin = 0;
     change(&disk, 1, |bytes| {
@@ -239,7 +239,7 @@ fn damage_is_named_with_file_offset_and_index() {
 }
 
 #[test]
-fn a_rejected_log_is_not_changed() {
+fn rejected_log_is_not_modified() {
     let disk = log();
     change(&disk, 2, |bytes| bytes[100] ^= 1);
     let all = |disk: &SimDisk| -> Vec<Vec<u8>> {
@@ -255,7 +255,7 @@ fn a_rejected_log_is_not_changed() {
 }
 
 #[test]
-fn other_files_are_left_alone() {
+fn unrelated_files_are_ignored() {
     let disk = log();
     disk.create_new(Path::new("/log/notes.txt")).unwrap();
     disk.create_new(Path::new("/log/segment-0000000000000099.log.new"))

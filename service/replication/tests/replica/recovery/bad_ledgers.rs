@@ -79,7 +79,7 @@ async fn forge(world: &World, disk: &Arc<SimDisk>, complete: bool) {
 }
 
 #[tokio::test]
-async fn a_forged_continuation_is_dropped_or_refused() {
+async fn forged_continuation_is_discarded_or_rejected() {
     let mut world = World::new().await;
     let state = world.stop().await;
     let disk = world.disk_copy();
@@ -115,7 +115,7 @@ async fn a_forged_continuation_is_dropped_or_refused() {
 }
 
 #[tokio::test]
-async fn an_unfinished_recovery_is_cut_off() {
+async fn unfinished_recovery_is_discarded() {
     let mut world = World::new().await;
     let state = world.stop().await;
     let mut unfinished = world.keys.successor();
@@ -152,7 +152,7 @@ async fn an_unfinished_recovery_is_cut_off() {
 }
 
 #[tokio::test]
-async fn another_service_is_refused_by_its_key() {
+async fn ledger_with_other_service_key_is_rejected() {
     let mut world = World::new().await;
     world.stop().await;
     let other = world.keys.successor();
@@ -166,7 +166,7 @@ async fn another_service_is_refused_by_its_key() {
 }
 
 #[tokio::test]
-async fn a_missing_chunk_file_is_named() {
+async fn missing_chunk_file_is_reported() {
     let mut world = World::new().await;
     world.stop().await;
     let complete: Vec<String> = names(&world.disk)
@@ -198,7 +198,7 @@ async fn a_missing_chunk_file_is_named() {
 }
 
 #[tokio::test]
-async fn a_damaged_complete_chunk_stops_the_recovery() {
+async fn damaged_complete_chunk_stops_recovery() {
     let mut world = World::new().await;
     world.stop().await;
     let mut complete: Vec<ChunkName> = names(&world.disk).iter().map(|name| name.parse().unwrap()).collect();
@@ -239,7 +239,7 @@ fn last_signature(file: &[u8], state: &State, before: u64) -> u64 {
 
 /// Without the Raft log, the open chunk file is the only copy of the latest transactions.
 #[tokio::test]
-async fn a_torn_open_chunk_is_cut_at_the_last_signature() {
+async fn torn_open_chunk_is_truncated_at_last_signature() {
     let mut world = World::new().await;
     let state = world.stop().await;
     let open = world.open_chunk();

@@ -23,7 +23,7 @@ async fn recovered(world: &World) -> (Keys, Replica) {
 
 /// The proof needs no ledger secret, so members can check their pinned receipts before submitting a recovery share.
 #[tokio::test]
-async fn a_recovered_ledger_continues_every_kept_receipt() {
+async fn recovered_ledger_proves_continuity_for_pinned_receipts() {
     let mut world = World::new().await;
     let pins: Vec<(_, Receipt)> = world
         .writes
@@ -71,7 +71,7 @@ async fn a_recovered_ledger_continues_every_kept_receipt() {
 /// Two clones of a node continue in the same view. One clone's ledger is recovered, and a client of the other clone
 /// detects the fork.
 #[tokio::test]
-async fn a_ledger_with_another_history_is_recognised() {
+async fn recovered_fork_is_detected_by_pinned_receipt() {
     let mut world = World::new().await;
     world.stop().await;
     let fork = world.disk_copy();

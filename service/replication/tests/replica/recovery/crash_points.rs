@@ -79,7 +79,7 @@ async fn survive(world: &World, interrupted: &Keys, disk: SimDisk, opened: Optio
 }
 
 #[tokio::test]
-async fn a_crash_at_any_operation_of_a_recovery_loses_nothing() {
+async fn crash_at_any_recovery_operation_loses_nothing() {
     let mut world = World::new().await;
     world.stop().await;
     let whole = world.disk.copy();

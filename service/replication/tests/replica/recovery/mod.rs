@@ -20,7 +20,7 @@ use crate::common::{
 };
 
 #[tokio::test]
-async fn a_recovered_service_has_all_tables_and_receipts() {
+async fn recovered_service_has_all_tables_and_receipts() {
     let mut world = World::new().await;
     let kept = world.replica.receipt(world.writes[0].1).unwrap();
     let state = world.stop().await;
@@ -90,7 +90,7 @@ async fn a_recovered_service_has_all_tables_and_receipts() {
 }
 
 #[tokio::test]
-async fn a_recovered_service_restarts_and_is_recovered_again() {
+async fn recovered_service_restarts_and_recovers_again() {
     let mut world = World::new().await;
     world.stop().await;
     let mut previous = world.keys.copy();
@@ -123,7 +123,7 @@ async fn a_recovered_service_restarts_and_is_recovered_again() {
 
 /// Transactions that exist only in the Raft log have been acknowledged, so they must not be lost if the disk survives.
 #[tokio::test]
-async fn the_raft_log_is_recovered_without_its_key() {
+async fn raft_log_is_recovered_without_its_key() {
     let mut world = World::new().await;
     let state = world.stop().await;
     let open = world.open_chunk();
@@ -149,7 +149,7 @@ async fn the_raft_log_is_recovered_without_its_key() {
 }
 
 #[tokio::test]
-async fn an_ordinary_start_refuses_an_unfinished_recovery() {
+async fn normal_startup_rejects_unfinished_recovery() {
     let mut world = World::new().await;
     world.stop().await;
     let mut next = world.keys.successor();

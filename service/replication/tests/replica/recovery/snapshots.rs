@@ -55,7 +55,7 @@ async fn recover(world: &World, disk: &std::sync::Arc<SimDisk>) -> (Keys, TxId) 
 }
 
 #[tokio::test]
-async fn a_restart_begins_with_a_snapshot_of_an_earlier_identity() {
+async fn restart_accepts_snapshot_from_previous_identity() {
     let (world, at) = world_with_snapshot().await;
     let disk = world.disk();
     let (mut next, _) = recover(&world, &disk).await;
@@ -82,7 +82,7 @@ async fn a_restart_begins_with_a_snapshot_of_an_earlier_identity() {
 /// A backup can contain the latest snapshot but not the chunk with its evidence, because that chunk is still being
 /// written.
 #[tokio::test]
-async fn a_snapshot_without_its_evidence_is_ignored_from_then_on() {
+async fn snapshot_without_evidence_is_ignored_after_recovery() {
     let (world, at) = world_with_snapshot().await;
     let disk = world.ledger_files();
     disk.create_dir(Path::new(SNAPSHOTS)).unwrap();

@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_stored_and_read_as_by_the_reference() {
+    fn timestamp_encoding_matches_tar2ext4() {
         let time = |seconds, nanoseconds| Some(Time { seconds, nanoseconds });
         for (given, stored, again) in [
             (None, 0, 0),

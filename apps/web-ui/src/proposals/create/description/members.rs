@@ -211,7 +211,7 @@ mod tests {
     };
 
     #[test]
-    fn everything_that_is_signed_about_a_member_has_words() {
+    fn all_signed_member_fields_are_described() {
         let data = json!({"identifier": "x", "cgsRoles": {"cgsOperator": "true"}});
         let arguments =
             json!({"cert": "", "member_data": data, "encryption_pub_key": "k", "recovery_role": "Owner", "moon": 1});
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_certificate_of_a_member_replaces_its_record() {
+    fn only_same_certificate_replaces_member_record() {
         let key = SigningKey::generate(Curve::P256).unwrap();
         let now = client::now();
         let certificate = |from| self_signed(&key, "uni", &[], Validity { from, days: 365 }).unwrap();
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removal_that_leaves_too_few_shares_gets_a_warning() {
+    fn warns_if_removal_leaves_too_few_shares() {
         let members = [
             member("a", "ada", ""),
             member("b", "birch", ""),
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_of_the_vote_is_named() {
+    fn warns_if_member_loses_vote() {
         let members = [member("a", "ada", "")];
         let data = json!({"identifier": "ada", "isOperator": true});
         let changed = words(

@@ -146,7 +146,7 @@ mod tests {
     use super::{super::tests::words, *};
 
     #[test]
-    fn a_delegation_is_told_from_its_end() {
+    fn enabling_and_disabling_delegation_read_differently() {
         let of = |status: &str, option: &str| {
             words(
                 "set_cgs_runtime_options",
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_risky_threshold_gets_a_warning() {
+    fn warns_about_risky_recovery_threshold() {
         let member = json!({"memberId": "a", "certificate": "", "recoveryRole": "Participant", "status": "Active"});
         let members: Vec<Member> = vec![serde_json::from_value(member).unwrap(); 3];
         let warning = |needed: u64| {
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_machine_is_not_removed_by_mistake() {
+    fn warns_before_removing_last_node() {
         let node = |id: &str| {
             let node = json!({"nodeId": id, "status": "Trusted", "rpcInterfaces": {"a": {"publishedAddress": "x:1"}}});
             serde_json::from_value(node).unwrap()

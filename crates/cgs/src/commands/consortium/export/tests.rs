@@ -86,7 +86,7 @@ fn present() -> Present {
 }
 
 #[test]
-fn an_exported_text_has_no_difference() {
+fn exported_file_plans_no_changes() {
     let mut present = present();
     let folder = tempfile::tempdir().unwrap();
     let export = Export::of(&present, true).unwrap();
@@ -111,7 +111,7 @@ fn an_exported_text_has_no_difference() {
 }
 
 #[test]
-fn only_a_voted_recovery_threshold_is_exported() {
+fn recovery_threshold_is_exported_only_if_voted() {
     let present = present();
     for is_voted in [true, false] {
         let (_, text) = Export::of(&present, is_voted).unwrap().files.pop().unwrap();
@@ -120,7 +120,7 @@ fn only_a_voted_recovery_threshold_is_exported() {
 }
 
 #[test]
-fn files_that_differ_are_replaced_only_if_told_to() {
+fn differing_files_are_overwritten_only_with_replace() {
     let present = present();
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path().join("new");

@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn plain_texts_have_no_quotation_marks() {
+    fn plain_scalars_are_not_quoted() {
         let document = json!({
             "cgs": "1",
             "members": {"Ada Hospital": "ab12", "no": "x"},
@@ -102,7 +102,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_read_as_it_was(key in ".{0,40}", text in any::<String>(), items in prop::collection::vec(any::<String>(), 0..4)) {
+        fn arbitrary_strings_round_trip(key in ".{0,40}", text in any::<String>(), items in prop::collection::vec(any::<String>(), 0..4)) {
             let document = json!({ "a": { key: text }, "b": items });
             prop_assert_eq!(texts(&write(&document)), Ok(document));
         }

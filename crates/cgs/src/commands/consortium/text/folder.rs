@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_stay_below_the_folder_and_have_no_keys() {
+    fn files_must_be_inside_folder_and_contain_no_keys() {
         let outside = tempfile::tempdir().unwrap();
         let folder = outside.path().join("text");
         fs::create_dir_all(folder.join("terms")).unwrap();

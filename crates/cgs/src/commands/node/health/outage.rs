@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn an_isolated_primary_says_who_is_silent_and_for_how_long() {
+    fn isolated_primary_reports_silent_nodes_and_duration() {
         let silence = |b: u64, c: u64| json!({ "b": { "last_received_ms": b }, "c": { "last_received_ms": c } });
         let group = group(&json!({ "has_quorum": false, "acks": silence(35_700, 61_000) }));
         let outage = Outage::of_isolated_primary(&nodes(), &group);
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_primary_is_named_if_no_other_node_votes() {
+    fn outage_reports_dead_sole_voter() {
         let outage = Outage::of_answering(["b".to_owned()]);
         let group = json!({ "primary_id": "a", "configs": [{ "nodes": { "a": {} } }], "learners": { "b": {} } });
         let text = outage.text(&nodes(), &serde_json::from_value(group).unwrap());
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_that_answer_may_not_reach_each_other() {
+    fn outage_reports_responding_majority_without_primary() {
         let outage = Outage::of_answering(["b".to_owned(), "c".to_owned()]);
         let text = outage.text(&nodes(), &group(&json!({})));
         assert!(

@@ -84,7 +84,7 @@ fn refused(token: &str) -> String {
 }
 
 #[test]
-fn a_valid_token_identifies_the_caller() {
+fn valid_token_identifies_caller() {
     let idp = Idp::new();
     let token = ask(&mut world(&[&idp]), &idp.token(&json!({"nbf": NOW, "tid": "t"}))).unwrap();
     assert_eq!(token.key_issuer, ISSUER);
@@ -95,7 +95,7 @@ fn a_valid_token_identifies_the_caller() {
 }
 
 #[test]
-fn only_refreshed_issuers_are_asked_for_a_new_key() {
+fn only_auto_refresh_issuers_are_checked_for_new_key() {
     let idp = Idp::new();
     let asked = |tx: &Tx, iss: &str, exp: i64| {
         let payload = part(&json!({"iss": iss, "exp": exp}));
@@ -192,7 +192,7 @@ fn rsa_tokens_are_verified_too() {
 }
 
 #[test]
-fn texts_are_as_recorded() {
+fn error_messages_match_ccf() {
     let mut tx = world(&[]);
     assert_eq!(
         check(&HeaderMap::new(), &mut tx, NOW).unwrap_err(),
@@ -262,7 +262,7 @@ fn signature_times_and_issuer_are_checked_in_this_order() {
 
 /// The current time must be before `exp` (RFC 7519 section 4.1.4).
 #[test]
-fn a_token_is_refused_from_its_expiration_time_on() {
+fn token_is_rejected_at_expiration_time() {
     let idp = Idp::new();
     let mut tx = world(&[&idp]);
     ask(&mut tx, &idp.token(&json!({"exp": NOW + 1}))).unwrap();
@@ -294,7 +294,7 @@ fn several_issuers_may_use_the_same_key_id() {
 }
 
 #[test]
-fn entra_tokens_belong_to_their_tenant() {
+fn entra_token_issuer_must_match_tenant() {
     let issuer = "https://login.microsoftonline.com/common/v2.0";
     let constraint = Some("https://login.microsoftonline.com/{tenantid}/v2.0");
     let idp = Idp {
@@ -326,7 +326,7 @@ fn entra_tokens_belong_to_their_tenant() {
 /// A default app registration issues version 1.0 tokens, whose audience is the application's URI if the client requests
 /// them by that URI (MicrosoftDocs/entra-docs, `docs/identity-platform/access-token-claims-reference.md`).
 #[test]
-fn entra_tokens_of_version_1_are_accepted_and_their_audience_is_explained() {
+fn entra_v1_tokens_are_accepted_and_audience_is_explained() {
     let issuer = "https://login.microsoftonline.com/t1/v2.0";
     let idp = Idp {
         issuer,
@@ -346,7 +346,7 @@ fn entra_tokens_of_version_1_are_accepted_and_their_audience_is_explained() {
 }
 
 #[test]
-fn a_workflow_of_github_is_known_by_the_ids_of_its_repository() {
+fn github_workflow_is_identified_by_repository_ids() {
     let issuer = "https://token.actions.githubusercontent.com";
     let idp = Idp { issuer, ..Idp::new() };
     let mut tx = world(&[&idp]);
@@ -381,7 +381,7 @@ fn a_workflow_of_github_is_known_by_the_ids_of_its_repository() {
 }
 
 #[test]
-fn a_fetched_key_signs_the_tokens_of_its_issuer_with_any_tenant() {
+fn fetched_key_verifies_issuer_tokens_for_any_tenant() {
     let idp = Idp::new();
     let mut tx = world(&[]);
     tx.put(
@@ -472,7 +472,7 @@ fn ambiguous_tokens_are_refused() {
 }
 
 #[test]
-fn times_are_numbers_and_sizes_have_limits() {
+fn claim_types_and_token_size_are_validated() {
     let idp = Idp::new();
     let mut tx = world(&[&idp]);
     for (claims, text) in [
@@ -512,7 +512,7 @@ fn times_are_numbers_and_sizes_have_limits() {
 
 proptest! {
     #[test]
-    fn no_modified_token_is_valid(at in 0_usize..300, bit in 0_u8..6) {
+    fn modified_token_is_never_valid(at in 0_usize..300, bit in 0_u8..6) {
         let idp = Idp::new();
         let mut tx = world(&[&idp]);
         let mut token = idp.token(&json!({})).into_bytes();
@@ -524,7 +524,7 @@ proptest! {
     }
 
     #[test]
-    fn any_text_is_refused(token in "[ -~]{0,60}(\\.[ -~]{0,20}){0,3}") {
+    fn arbitrary_string_is_rejected(token in "[ -~]{0,60}(\\.[ -~]{0,20}){0,3}") {
         prop_assert!(verify(&token, &mut |_, _| None, NOW).is_err());
     }
 }

@@ -38,7 +38,7 @@ fn refused(world: &World, reason: &str) -> String {
 
 /// Holds an exclusive slot to block the commit path, so that writes queue up.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn writes_beyond_the_queue_limit_fail_immediately_and_nothing_is_lost() {
+async fn writes_beyond_queue_limit_fail_immediately_without_data_loss() {
     let world = open().await;
     let replica = world.dispatcher.context.service.replica().clone();
     let state = replica.state();
@@ -114,7 +114,7 @@ async fn writes_beyond_the_queue_limit_fail_immediately_and_nothing_is_lost() {
 
 /// Requests time out instead of waiting forever on a blocked commit path.
 #[tokio::test]
-async fn a_write_timeout_says_that_the_outcome_is_unknown() {
+async fn write_timeout_reports_unknown_outcome() {
     let world = open().await;
     let hold = world
         .dispatcher
@@ -224,7 +224,7 @@ async fn unread_responses_use_bounded_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_write_that_always_conflicts_fails() {
+async fn always_conflicting_write_fails_after_limited_retries() {
     let world = open().await;
     let service = world.dispatcher.context.service.clone();
     let other = service.clone();
@@ -258,7 +258,7 @@ async fn a_write_that_always_conflicts_fails() {
 const STREAM: &str = "/app/contracts/c1/events/stream";
 
 #[tokio::test]
-async fn streams_of_events_are_bounded() {
+async fn number_of_event_streams_is_limited() {
     let world = open().await;
     let service = &world.dispatcher.context.service;
     let user = |number: usize| {

@@ -42,7 +42,7 @@ impl World {
 }
 
 #[tokio::test]
-async fn members_read_the_committed_transactions_of_the_open_chunk() {
+async fn members_can_read_committed_prefix_of_open_chunk() {
     let world = world().await;
     let last = world.dispatcher.context.service.last_signature();
     let path = world.open_chunk().await;
@@ -101,7 +101,7 @@ async fn downloads_can_be_resumed_and_compared() {
 
 /// CCF renamed the ledger chunk paths in version 7.0.
 #[tokio::test]
-async fn chunks_are_found_under_both_spellings_of_their_path() {
+async fn ledger_chunks_are_served_under_both_path_spellings() {
     let world = world().await;
     for path in ["ledger_chunk", "ledger-chunk"] {
         let find = format!("/node/{path}?since=1&include_committed_prefix=true");
@@ -121,7 +121,7 @@ async fn chunks_are_found_under_both_spellings_of_their_path() {
 }
 
 #[tokio::test]
-async fn downloads_have_an_entity_tag() {
+async fn download_etag_is_sha256_of_body() {
     let world = world().await;
     let path = world.open_chunk().await;
     for range in [None, Some(("range", "bytes=0-99"))] {
@@ -132,7 +132,7 @@ async fn downloads_have_an_entity_tag() {
 }
 
 #[tokio::test]
-async fn ledger_files_are_for_members() {
+async fn ledger_files_require_membership() {
     let world = world().await;
     for method in ["GET", "HEAD"] {
         for path in [
@@ -162,7 +162,7 @@ async fn ledger_files_are_for_members() {
 }
 
 #[tokio::test]
-async fn long_files_are_sent_in_pieces() {
+async fn large_files_are_sent_in_chunks() {
     let world = world().await;
     let content: Vec<u8> = (0u32..250_000).flat_map(u32::to_le_bytes).collect();
     let name = "ledger_8000-9000.committed";

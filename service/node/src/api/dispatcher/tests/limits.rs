@@ -131,7 +131,7 @@ fn nested(depth: usize) -> String {
 }
 
 #[tokio::test]
-async fn envelopes_have_limits() {
+async fn oversized_or_malformed_envelopes_are_rejected() {
     let world = working().await;
     let long = "x".repeat(9000);
     let deep = (0..=MAX_NESTING).fold(Cbor::Null, |inner, _| Cbor::Array(vec![inner]));
@@ -190,7 +190,7 @@ async fn envelopes_have_limits() {
 }
 
 #[tokio::test]
-async fn signed_payloads_have_limits() {
+async fn oversized_or_malformed_signed_payloads_are_rejected() {
     let world = working().await;
     let cases = vec![
         (
@@ -267,7 +267,7 @@ async fn signed_payloads_have_limits() {
 }
 
 #[tokio::test]
-async fn documents_and_queries_have_limits() {
+async fn malformed_documents_and_queries_are_rejected() {
     let world = working().await;
     let cases = vec![
         (nested(200).into_bytes(), "recursion limit exceeded"),
@@ -290,7 +290,7 @@ async fn documents_and_queries_have_limits() {
 }
 
 #[tokio::test]
-async fn an_exclusive_slot_lasts_as_long_as_the_script_budget() {
+async fn exclusive_slot_lasts_as_long_as_script_budget() {
     let world = working().await;
     let raise = |tx: &mut Tx| {
         tx.put(
@@ -361,7 +361,7 @@ impl Engine for Undecided {
 
 /// A replayed ballot causes the proposal to be resolved again (D6), even if the sender is not the member who signed it.
 #[tokio::test]
-async fn replayed_requests_do_not_block_the_member() {
+async fn replayed_requests_do_not_block_signing_member() {
     let world = Arc::new(world_with(Arc::new(Undecided)).await);
     world.activate().await;
     propose(&world).await;

@@ -6,7 +6,7 @@ use super::*;
 use crate::run::metrics::Metrics;
 
 #[tokio::test]
-async fn unsupported_features_are_answered_like_empty_ones() {
+async fn unsupported_features_return_empty_responses() {
     let world = world().await;
     let limits = world.ask("GET", "/node/js_metrics").await;
     assert!(limits.header("x-ms-ccf-transaction-id").is_some());
@@ -30,7 +30,7 @@ async fn unsupported_features_are_answered_like_empty_ones() {
 }
 
 #[tokio::test]
-async fn the_only_node_cannot_be_removed() {
+async fn only_node_cannot_be_removed() {
     let world = world().await;
     let id = world.dispatcher.context.service.node().node_id.clone();
     let reply = world.ask("DELETE", &format!("/node/network/nodes/{id}")).await;
@@ -43,7 +43,7 @@ async fn the_only_node_cannot_be_removed() {
 }
 
 #[tokio::test]
-async fn a_completely_retired_node_can_be_removed() {
+async fn fully_retired_node_can_be_removed() {
     let world = world().await;
     let id = "ab".repeat(32);
     let record = json!({"status": "Retired", "retired_committed": true}).to_string();
@@ -109,7 +109,7 @@ async fn requests_are_counted_by_actor_and_status() {
 }
 
 #[tokio::test]
-async fn the_active_members_are_signed_by_the_node() {
+async fn active_member_list_is_signed_by_node() {
     let world = world().await;
     let members = async || {
         let body = world.ask("GET", "/node/service/witnesses").await.body;
@@ -137,7 +137,7 @@ async fn the_active_members_are_signed_by_the_node() {
 }
 
 #[tokio::test]
-async fn d51_outsiders_get_no_member_names_or_rehearsals() {
+async fn d51_member_names_and_recovery_drills_are_hidden_from_outsiders() {
     let world = world().await;
     world.activate().await;
     let id = world.member.id();

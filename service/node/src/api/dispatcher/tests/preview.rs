@@ -19,7 +19,7 @@ pub(super) async fn propose(world: &World) {
 }
 
 #[tokio::test]
-async fn previewed_certificates_are_not_signed_by_the_service() {
+async fn previewed_certificates_are_not_signed_by_service() {
     let world = world().await;
     world.activate().await;
     propose(&world).await;
@@ -71,7 +71,7 @@ impl Engine for Slow {
 
 /// Simulates a node that stops after the voters change but before the open proposals are re-evaluated.
 #[tokio::test]
-async fn open_proposals_are_decided_again_at_a_start() {
+async fn open_proposals_are_reevaluated_at_startup() {
     let world = world().await;
     world.activate().await;
     propose(&world).await;
@@ -104,7 +104,7 @@ async fn open_proposals_are_decided_again_at_a_start() {
 }
 
 #[tokio::test]
-async fn a_cancelled_request_keeps_its_slot_until_its_scripts_end() {
+async fn cancelled_request_holds_slot_until_scripts_finish() {
     let engine = Arc::new(Slow::default());
     let world = world_with(engine.clone()).await;
     world.activate().await;

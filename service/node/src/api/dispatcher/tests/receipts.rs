@@ -30,7 +30,7 @@ async fn bytes(world: &World, path: &str, member: bool) -> (Option<String>, Byte
 }
 
 #[tokio::test]
-async fn a_receipt_is_also_served_as_cose_and_its_entry_to_members() {
+async fn cose_receipt_is_public_and_entry_is_served_to_members() {
     let world = world().await;
     for actor in ["node", "gov"] {
         let (kind, receipt) = bytes(&world, &format!("/{actor}/receipt/cose?transaction_id=2.1"), false).await;
@@ -57,7 +57,7 @@ async fn a_receipt_is_also_served_as_cose_and_its_entry_to_members() {
 }
 
 #[tokio::test]
-async fn missing_receipts_are_refused_with_a_specific_error() {
+async fn missing_receipts_return_specific_errors() {
     let world = world().await;
     assert_eq!(
         world.ask("GET", "/app/receipt/entry?transaction_id=2.1").await.status,
@@ -105,7 +105,7 @@ async fn missing_receipts_are_refused_with_a_specific_error() {
 /// Registration is limited because anyone can submit an admitted publisher's statements, and each statement stays in
 /// the ledger.
 #[tokio::test]
-async fn an_admitted_publisher_registers_a_limited_number_of_statements() {
+async fn statement_registration_is_limited_per_publisher() {
     let world = world().await;
     world.open().await;
     let publisher = Publisher::new(now()).unwrap();

@@ -88,7 +88,7 @@ impl World {
 }
 
 #[tokio::test]
-async fn d31_clean_rooms_wait_until_the_members_have_confirmed_a_restart() {
+async fn d31_clean_rooms_wait_until_members_confirm_restart() {
     let (fixture, last) = stopped_service().await;
     let (world, _lock) = restarted(&fixture).await;
     let member = world.member.id();

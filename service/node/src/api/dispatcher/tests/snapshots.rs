@@ -7,7 +7,7 @@ use super::*;
 const CREATE: &str = "/node/snapshot:create";
 
 #[tokio::test]
-async fn operators_request_snapshots_on_interfaces_that_allow_it() {
+async fn snapshot_requests_require_interface_that_allows_them() {
     let mut world = world().await;
     let before = world.dispatcher.context.service.last_signature();
     let mut settings = world.dispatcher.context.service.node().config.network.rpc_interfaces[0].clone();

@@ -33,7 +33,7 @@ fn find(directories: &Directories, endpoint: FileEndpoint, query: &str, name: &s
 }
 
 #[test]
-fn chunks_are_found_by_transaction() {
+fn chunks_are_found_by_seqno() {
     let names = [
         "ledger_1-14.committed",
         "ledger_15-20.committed",
@@ -63,7 +63,7 @@ fn chunks_are_found_by_transaction() {
 }
 
 #[test]
-fn the_latest_complete_snapshot_is_found() {
+fn latest_committed_snapshot_is_found() {
     let names = ["snapshot_5_6.committed", "snapshot_20_21.committed", "snapshot_30_31"];
     let (_base, directories) = directories(&[], &names);
     let find = |query| find(&directories, FileEndpoint::LatestSnapshot, query, "");

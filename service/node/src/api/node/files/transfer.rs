@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pieces_cover_a_range() {
+    fn split_range_covers_whole_range() {
         assert_eq!(pieces(3..3).count(), 0);
         assert_eq!(pieces(3..4).next(), Some(3..4));
         let end = 2 * PIECE + 10;

@@ -46,7 +46,7 @@ fn change(own: &str, nodes: &Nodes, members: &Members) -> Option<MembershipChang
 }
 
 #[test]
-fn a_group_that_follows_the_ledger_is_not_changed() {
+fn group_matching_ledger_is_unchanged() {
     for (trusts, members) in [
         ("a", group("a", "")),
         ("a b", group("a", "b")),
@@ -57,7 +57,7 @@ fn a_group_that_follows_the_ledger_is_not_changed() {
 }
 
 #[test]
-fn a_trusted_node_receives_the_log_before_it_votes() {
+fn trusted_node_catches_up_before_voting() {
     let all = trusted("a b c");
     assert_eq!(
         change("a", &all, &group("a", "")),
@@ -79,7 +79,7 @@ fn a_trusted_node_receives_the_log_before_it_votes() {
 }
 
 #[test]
-fn a_second_node_stays_a_learner_until_there_is_a_third() {
+fn second_node_stays_learner_until_third_joins() {
     let lone = plan("a", &trusted("a b"), &group("a", "b"));
     assert_eq!(
         lone,
@@ -103,7 +103,7 @@ fn a_second_node_stays_a_learner_until_there_is_a_third() {
 }
 
 #[test]
-fn a_pending_node_receives_nothing() {
+fn pending_node_is_not_replicated_to() {
     let all = nodes(&[("a", Standing::Trusted), ("b", Standing::Pending)]);
     assert_eq!(plan("a", &all, &group("a", "")), MembershipPlan::default());
     assert_eq!(
@@ -113,7 +113,7 @@ fn a_pending_node_receives_nothing() {
 }
 
 #[test]
-fn a_successor_takes_the_place_of_a_retired_or_lost_voter_in_one_change() {
+fn learner_replaces_retired_or_lost_voter_in_one_change() {
     let swap = Some(MembershipChange::SetVoters(ids("a b d")));
     let mut retired = trusted("a b d");
     retired.insert("c".into(), Standing::Retired);
@@ -144,7 +144,7 @@ fn a_successor_takes_the_place_of_a_retired_or_lost_voter_in_one_change() {
 }
 
 #[test]
-fn a_retired_node_leaves_the_group_before_this_is_recorded() {
+fn retired_node_is_removed_before_departure_is_recorded() {
     let mut all = trusted("a b d");
     all.insert("c".into(), Standing::Retired);
     assert_eq!(
@@ -168,7 +168,7 @@ fn a_retired_node_leaves_the_group_before_this_is_recorded() {
 }
 
 #[test]
-fn a_retired_leader_hands_over_first() {
+fn retired_leader_hands_over_first() {
     let mut all = trusted("b c d");
     all.insert("a".into(), Standing::Retired);
     assert_eq!(
@@ -200,7 +200,7 @@ fn a_retired_leader_hands_over_first() {
 }
 
 #[test]
-fn without_a_majority_nothing_is_changed() {
+fn no_change_is_planned_without_majority() {
     let members = with(
         with(group("a b c", "d e"), "b", MemberHealth::Lost),
         "c",
@@ -321,7 +321,7 @@ impl World {
 }
 
 #[test]
-fn every_history_of_nodes_ends_with_a_group_that_follows_the_ledger() {
+fn group_converges_to_ledger_after_random_events() {
     for seed in 0..500 {
         let leader = "000".to_owned();
         let members = group("000", "");
@@ -352,7 +352,7 @@ fn every_history_of_nodes_ends_with_a_group_that_follows_the_ledger() {
 }
 
 #[test]
-fn an_unfinished_change_ends_with_the_nodes_of_the_ledger() {
+fn unfinished_voter_change_completes_with_ledger_nodes() {
     // The interrupted change was from voters {a, b, c} to {b, c, d}.
     let joint = group("a b c d", "");
     assert_eq!(voters("b", &trusted("b c d"), &joint), Some(ids("b c d")));

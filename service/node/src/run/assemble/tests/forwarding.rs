@@ -200,7 +200,7 @@ impl Nodes {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_forwards_writes_and_returns_them_once_it_has_them() {
+async fn backup_forwards_writes_and_responds_after_applying_them() {
     let nodes = Nodes::start().await;
     let backup = &nodes.backup;
     let member = &nodes.fixtures[0];
@@ -233,7 +233,7 @@ async fn a_backup_forwards_writes_and_returns_them_once_it_has_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_read_includes_the_transaction_that_its_client_has_seen() {
+async fn read_includes_transaction_seen_by_client() {
     let nodes = Nodes::start().await;
     let seen = async |id: TxId| {
         let headers = [("x-cgs-seen", id.to_string())];
@@ -283,7 +283,7 @@ async fn put(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_for_the_primary_are_redirected_where_the_interface_says_so() {
+async fn primary_requests_are_redirected_when_configured() {
     let mut nodes = Nodes::start().await;
     nodes.primary.activate(&nodes.fixtures[0]).await;
     nodes.primary.open(&nodes.fixtures[0], None).await;
@@ -331,7 +331,7 @@ async fn requests_for_the_primary_are_redirected_where_the_interface_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_outcome_is_unknown_if_the_primary_takes_longer_than_configured() {
+async fn forwarding_timeout_reports_unknown_outcome() {
     let mut nodes = Nodes::start().await;
     nodes.primary.activate(&nodes.fixtures[0]).await;
     nodes.primary.open(&nodes.fixtures[0], None).await;

@@ -232,7 +232,7 @@ async fn promote(replica: &Replica, id: &str, voters: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_join_and_go_on_without_the_first_one() {
+async fn joined_nodes_continue_without_first_node() {
     let first = First::start().await;
     let own = first.running.ready.service.node().node_id.clone();
     let mut joined = Vec::new();
@@ -293,7 +293,7 @@ async fn nodes_join_and_go_on_without_the_first_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_starts_again_comes_back_as_itself() {
+async fn restarted_node_keeps_its_identity() {
     let first = First::start().await;
     let (id, fixture) = first.joined_and_stopped().await;
 
@@ -310,7 +310,7 @@ async fn a_node_that_starts_again_comes_back_as_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_was_removed_while_it_was_away_learns_so() {
+async fn node_removed_while_offline_learns_of_removal() {
     let first = First::start().await;
     let (id, fixture) = first.joined_and_stopped().await;
 
@@ -329,7 +329,7 @@ async fn a_node_that_was_removed_while_it_was_away_learns_so() {
 /// Both voters are needed while a removed primary hands over, and a node exits as soon as it learns that it was
 /// removed.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_node_is_told_so_once_it_has_no_vote() {
+async fn removed_node_is_informed_only_after_losing_its_vote() {
     let first = First::start().await;
     let joining = first.join().await;
     let id = first.pending().await;
@@ -356,7 +356,7 @@ async fn a_removed_node_is_told_so_once_it_has_no_vote() {
 
 /// The attestation agents in Azure containers cannot bind a nonce.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_protected_node_joins_without_a_nonce_in_its_evidence() {
+async fn tee_node_joins_without_nonce_in_evidence() {
     let first = First::start_in(Guest::new().behind_agent()).await;
     let joining = first.join().await;
     let id = first.admitted().await;
@@ -370,7 +370,7 @@ async fn a_protected_node_joins_without_a_nonce_in_its_evidence() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_accepts_no_other_service() {
+async fn joining_node_rejects_wrong_service_certificate() {
     let first = First::start().await;
     let other = First::start().await;
     fs::copy(
@@ -389,7 +389,7 @@ async fn a_node_accepts_no_other_service() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refusal_names_the_claim_and_ends_the_start() {
+async fn rejected_join_reports_claim_and_aborts_startup() {
     let first = First::start().await;
     let mut tx = Tx::new(first.replica().state());
     for (measurement, _) in tx.entries(tables::NODES_VIRTUAL_MEASUREMENTS) {
@@ -408,7 +408,7 @@ async fn a_refusal_names_the_claim_and_ends_the_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_refused_by_a_decision_stops() {
+async fn joining_node_stops_when_its_request_is_rejected() {
     let first = First::start().await;
     let joining = first.join().await;
     let refuse = async {
@@ -433,12 +433,12 @@ async fn a_node_that_is_refused_by_a_decision_stops() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_last_node_of_a_service_resumes_it() {
+async fn last_remaining_node_resumes_service() {
     the_last_node_resumes(None).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_last_node_of_a_protected_service_resumes_it() {
+async fn last_remaining_tee_node_resumes_service() {
     the_last_node_resumes(Guest::new().found()).await;
 }
 

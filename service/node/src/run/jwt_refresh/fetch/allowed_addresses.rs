@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn an_issuer_cannot_choose_internal_addresses() {
+    fn issuer_cannot_choose_internal_addresses() {
         for address in [
             "127.0.0.1",
             "10.0.0.1",
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn allowed_addresses_are_used_and_refused_ones_reported() {
+    fn allowed_addresses_are_used_and_rejected_addresses_reported() {
         let addresses = ["10.0.0.1", "203.0.113.7"].map(|one| SocketAddr::new(one.parse().unwrap(), 443));
         assert_eq!(
             allowed_addresses("a", Chosen::ByIssuer, addresses.into_iter()).unwrap(),

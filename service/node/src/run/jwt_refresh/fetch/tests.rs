@@ -89,7 +89,7 @@ fn bundle(text: &str) -> Bundle {
 }
 
 #[tokio::test]
-async fn json_is_fetched_from_servers_that_the_bundle_trusts() {
+async fn json_is_fetched_from_trusted_server() {
     let server = Server::new().await;
     let (document, request) = server.fetch(&server.url("localhost"), "200 OK", br#"{"a":1}"#).await;
     assert_eq!(document.unwrap(), serde_json::json!({"a": 1}));
@@ -102,7 +102,7 @@ async fn json_is_fetched_from_servers_that_the_bundle_trusts() {
 /// A certificate created by `openssl req -x509` can be trusted through the bundle, but TLS rejects it as a server
 /// certificate.
 #[tokio::test]
-async fn a_ca_certificate_as_server_certificate_is_explained() {
+async fn ca_certificate_used_by_server_gets_helpful_error() {
     let key = SigningKey::generate(Curve::P256).unwrap();
     let validity = issue::Validity {
         from: time::OffsetDateTime::now_utc().unix_timestamp() - 60,
@@ -147,7 +147,7 @@ async fn untrusted_servers_receive_no_request() {
 }
 
 #[tokio::test]
-async fn internal_addresses_chosen_by_an_issuer_are_refused() {
+async fn internal_addresses_chosen_by_issuer_are_rejected() {
     let server = Server::new().await;
     let fetcher = Fetcher::trusting(&bundle(&server.authority.to_pem())).unwrap();
     let url = server.url("localhost");
@@ -163,7 +163,7 @@ async fn internal_addresses_chosen_by_an_issuer_are_refused() {
 }
 
 #[tokio::test]
-async fn responses_have_limits() {
+async fn redirects_and_invalid_responses_are_rejected() {
     let server = Server::new().await;
     let moved = server.refused("302 Found\r\nlocation: https://localhost/", b"").await;
     assert_eq!(moved, "status 302 Found; redirects are not followed");
@@ -226,7 +226,7 @@ async fn fetches_time_out() {
 }
 
 #[test]
-fn only_https_urls_are_places() {
+fn only_https_urls_are_valid_targets() {
     let target = Target::of("https://[::1]:8443/a?b=c").unwrap();
     assert_eq!((target.host.as_str(), target.port), ("::1", 8443));
     let request = target.request().unwrap();
@@ -249,7 +249,7 @@ fn only_https_urls_are_places() {
 }
 
 #[test]
-fn a_bundle_has_certificates() {
+fn bundle_without_valid_certificates_is_rejected() {
     for text in [
         "",
         "nonsense",

@@ -13,7 +13,7 @@ async fn ask(server: &Server, config: &ClientConfig) -> (String, HandshakeKind) 
 }
 
 #[tokio::test]
-async fn a_resumed_session_has_the_same_certificate() {
+async fn resumed_session_keeps_client_certificate() {
     let server = server().await;
     let client = client();
     let config = server.client_config(Some(&client), b"http/1.1");
@@ -32,7 +32,7 @@ async fn a_resumed_session_has_the_same_certificate() {
 }
 
 #[tokio::test]
-async fn a_ticket_is_valid_once_and_where_it_was_issued() {
+async fn ticket_is_single_use_and_valid_only_on_issuing_server() {
     let first = server().await;
     let client = client();
     let config = first.client_config(Some(&client), b"http/1.1");

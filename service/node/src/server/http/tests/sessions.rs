@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn sessions_have_a_soft_and_a_hard_limit() {
+async fn sessions_have_soft_and_hard_limits() {
     let limits = RpcInterface {
         max_open_sessions_soft: 1,
         max_open_sessions_hard: 2,
@@ -52,7 +52,7 @@ async fn failed_tls_handshakes_are_counted() {
 }
 
 #[tokio::test]
-async fn an_http2_session_above_the_soft_limit_gets_503_too() {
+async fn http2_session_over_soft_limit_gets_503() {
     let limits = RpcInterface {
         max_open_sessions_soft: 1,
         max_open_sessions_hard: 2,
@@ -77,7 +77,7 @@ async fn an_http2_session_above_the_soft_limit_gets_503_too() {
 }
 
 #[tokio::test]
-async fn idle_sessions_are_closed_and_busy_ones_are_not() {
+async fn idle_sessions_are_closed_but_busy_sessions_are_not() {
     let server = serve_with(settings(), Duration::from_millis(300)).await;
     let mut silent = server.connect(None, b"http/1.1").await.unwrap();
     let mut slow_head = server.connect(None, b"http/1.1").await.unwrap();
@@ -92,7 +92,7 @@ async fn idle_sessions_are_closed_and_busy_ones_are_not() {
 }
 
 #[tokio::test]
-async fn a_stop_lets_requests_finish() {
+async fn shutdown_lets_requests_finish() {
     let server = server().await;
     let mut idle = server.connect(None, b"http/1.1").await.unwrap();
     one(&mut idle, "GET / HTTP/1.1\r\n\r\n").await;
@@ -210,7 +210,7 @@ async fn http2_streams_and_windows_are_bounded() {
 }
 
 #[tokio::test]
-async fn a_missing_body_does_not_delay_a_stop() {
+async fn missing_body_does_not_delay_shutdown() {
     let server = server().await;
     let mut stream = server.connect(None, b"http/1.1").await.unwrap();
     let head = "PUT /late HTTP/1.1\r\nexpect: 100-continue\r\ncontent-length: 3\r\n\r\n";
