@@ -73,7 +73,7 @@ impl Options {
 
     /// Returns whether the benchmark step should run.
     pub fn wants(&self, step: &str) -> bool {
-        (self.only.is_empty() && step != STEADY) || self.only.iter().any(|one| one == step)
+        (self.only.is_empty() && step != STEADY) || self.only.iter().any(|selected| selected == step)
     }
 
     /// Describes the number and length of rounds for the benchmark report.

@@ -114,7 +114,7 @@ fn snapshots(node: &Node) -> (usize, u64) {
     };
     let complete = names
         .flatten()
-        .filter(|one| one.file_name().to_string_lossy().ends_with(".committed"));
+        .filter(|entry| entry.file_name().to_string_lossy().ends_with(".committed"));
     complete.fold((0, 0), |(count, bytes), one| {
         (count + 1, bytes + one.metadata().map_or(0, |data| data.len()))
     })

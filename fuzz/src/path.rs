@@ -35,7 +35,7 @@ pub fn run(data: &[u8]) {
                 resources.push(Some(route.path));
             }
             RouteMatch::OtherMethods(resource) => {
-                assert!(verb.is_none_or(|verb| !resource.allow.split(", ").any(|one| one == verb.name())));
+                assert!(verb.is_none_or(|verb| !resource.allow.split(", ").any(|allowed| allowed == verb.name())));
                 resources.push(Some(resource.path));
             }
             RouteMatch::Nothing => resources.push(None),

@@ -211,12 +211,15 @@ impl Options {
 }
 
 fn known(name: &str) -> Result<String> {
-    if SIMULATIONS.iter().any(|one| one.suite == name || one.test == name) {
+    if SIMULATIONS
+        .iter()
+        .any(|simulation| simulation.suite == name || simulation.test == name)
+    {
         return Ok(name.to_owned());
     }
     let all: Vec<_> = SIMULATIONS
         .iter()
-        .map(|one| format!("{} {}", one.suite, one.test))
+        .map(|simulation| format!("{} {}", simulation.suite, simulation.test))
         .collect();
     Err(format!(
         "there is no simulation `{name}`; there are (suite and test):\n{}",
@@ -230,7 +233,7 @@ fn known(name: &str) -> Result<String> {
 pub(crate) fn run(words: &[&str]) -> Result<bool> {
     let options = Options::parse(words)?;
     let mut report = Report::default();
-    for simulation in SIMULATIONS.iter().filter(|one| options.includes(one)) {
+    for simulation in SIMULATIONS.iter().filter(|candidate| options.includes(candidate)) {
         let Simulation {
             package,
             suite,
@@ -285,7 +288,7 @@ mod tests {
                 only: Some("power_loss".into())
             }
         );
-        assert!(SIMULATIONS.iter().any(|one| options.includes(one)));
+        assert!(SIMULATIONS.iter().any(|simulation| options.includes(simulation)));
         for wrong in [
             &["--count"][..],
             &["--count", "many"],

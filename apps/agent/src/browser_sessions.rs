@@ -87,7 +87,7 @@ impl Browsers {
             .filter_map(|value| value.to_str().ok());
         let mut values = cookies
             .flat_map(|cookies| cookies.split(';'))
-            .filter_map(|one| one.trim().strip_prefix(&name));
+            .filter_map(|cookie| cookie.trim().strip_prefix(&name));
         values.any(|value| self.state.lock().browsers.contains(&sha256(value.as_bytes())))
     }
 

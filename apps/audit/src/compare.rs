@@ -234,7 +234,7 @@ mod tests {
     fn compared(table: &str, wanted: &str, found: &str) -> Vec<String> {
         differences(&write(table, wanted), &write(table, found))
             .into_iter()
-            .map(|one| one.what)
+            .map(|difference| difference.what)
             .collect()
     }
 

@@ -183,8 +183,10 @@ impl Findings {
             ..more
         });
         let mut all: Vec<InTable> = self.listed.into_iter().chain(more).collect();
-        all.sort_by_key(|one| one.answer != Answer::NotShown);
-        all.into_iter().map(|one| one.finding(fact, names)).collect()
+        all.sort_by_key(|table_finding| table_finding.answer != Answer::NotShown);
+        all.into_iter()
+            .map(|table_finding| table_finding.finding(fact, names))
+            .collect()
     }
 }
 

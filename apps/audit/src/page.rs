@@ -175,8 +175,8 @@ impl Page<'_> {
     #[expect(clippy::unused_self, reason = "templates call methods")]
     fn evidence<'a>(&self, list: &'a Answers, row: &'a AnsweredRow) -> Vec<FactEvidence<'a>> {
         let evidence = |found: &'a [Finding]| {
-            let mut earlier = list.rows.iter().take_while(|one| !std::ptr::eq(*one, row));
-            let same = earlier.find(|one| one.findings.windows(found.len()).any(|other| other == found));
+            let mut earlier = list.rows.iter().take_while(|other_row| !std::ptr::eq(*other_row, row));
+            let same = earlier.find(|other_row| other_row.findings.windows(found.len()).any(|other| other == found));
             match (same, found) {
                 (Some(same), [first, _, _, ..]) => FactEvidence {
                     findings: std::slice::from_ref(first),
@@ -188,7 +188,7 @@ impl Page<'_> {
                 },
             }
         };
-        let facts = row.findings.chunk_by(|one, next| one.fact == next.fact);
+        let facts = row.findings.chunk_by(|finding, next| finding.fact == next.fact);
         facts.map(evidence).collect()
     }
 

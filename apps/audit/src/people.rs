@@ -194,7 +194,7 @@ mod tests {
         let findings = findings.into_findings("people", CommandNames::default());
         let found: Vec<(Answer, &str)> = findings
             .iter()
-            .map(|one| (one.answer, one.transaction.as_deref().unwrap()))
+            .map(|finding| (finding.answer, finding.transaction.as_deref().unwrap()))
             .collect();
         let expected = [
             (Answer::NotShown, "2.14"),

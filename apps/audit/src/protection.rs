@@ -188,7 +188,7 @@ mod tests {
 
     fn answers(findings: Findings) -> Vec<Answer> {
         let findings = findings.into_findings("protected", CommandNames::default());
-        findings.into_iter().map(|one| one.answer).collect()
+        findings.into_iter().map(|finding| finding.answer).collect()
     }
 
     #[test]

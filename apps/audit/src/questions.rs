@@ -143,8 +143,10 @@ mod tests {
         let seqno = world.last().seqno + 1;
         world.write_application(&last);
         let contradictions = world.audit(&Rules::default()).contradictions;
-        let of_last = contradictions.into_iter().filter(|one| one.seqno == Some(seqno));
-        of_last.map(|one| one.what).collect()
+        let of_last = contradictions
+            .into_iter()
+            .filter(|contradiction| contradiction.seqno == Some(seqno));
+        of_last.map(|contradiction| contradiction.what).collect()
     }
 
     #[test]

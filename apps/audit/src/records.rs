@@ -65,7 +65,7 @@ impl Scope<'_> {
         contracts.is_empty()
             || contracts
                 .iter()
-                .any(|one| one.as_deref().is_none_or(|one| self.has(one)))
+                .any(|one| one.as_deref().is_none_or(|contract| self.has(contract)))
     }
 
     /// Filters a write set down to the records needed to check later transactions: governance records and the audited

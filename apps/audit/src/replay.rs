@@ -169,11 +169,11 @@ impl RecordedCertificates {
     /// Falls back to `model`.
     fn find(&self, model: Certificate, validity: Validity, service: &Certificate) -> Certificate {
         let last = validity.from + i64::from(validity.days) * DAY - 1;
-        let is_meant = |one: &&Certificate| {
-            let is_for = (one.spki_der(), one.subject()) == (model.spki_der(), model.subject());
+        let is_meant = |recorded: &&Certificate| {
+            let is_for = (recorded.spki_der(), recorded.subject()) == (model.spki_der(), model.subject());
             is_for
-                && (one.not_before(), one.not_after()) == (validity.from, last)
-                && one.verify_issued_by(service).is_ok()
+                && (recorded.not_before(), recorded.not_after()) == (validity.from, last)
+                && recorded.verify_issued_by(service).is_ok()
         };
         self.0.iter().find(is_meant).cloned().unwrap_or(model)
     }

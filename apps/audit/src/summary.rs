@@ -235,7 +235,7 @@ impl ReportBuilder {
             found: fault.source.to_string(),
         };
         self.contradictions.push(contradiction);
-        self.contradictions.sort_by_key(|one| one.seqno);
+        self.contradictions.sort_by_key(|listed| listed.seqno);
     }
 
     /// Adds each contradiction to the timeline entry of its transaction.

@@ -24,7 +24,7 @@ fn decided(rules: &Rules) -> World {
 
 /// Returns the passed checks and the unverified parts of the report's vote entry.
 fn vote(report: &Report) -> (String, String) {
-    let vote = report.timeline.iter().find(|one| one.kind == Kind::Vote).unwrap();
+    let vote = report.timeline.iter().find(|entry| entry.kind == Kind::Vote).unwrap();
     (vote.checked.join(" "), vote.unchecked.join(" "))
 }
 
@@ -165,7 +165,7 @@ fn starved_replay_is_retried_then_reported_as_unchecked() {
             report
                 .timeline
                 .iter()
-                .any(|one| one.unchecked.concat().contains("too busy"))
+                .any(|entry| entry.unchecked.concat().contains("too busy"))
         );
         let page = page(&report, "", &TimeZone::default()).unwrap();
         assert!(page.contains("Not fully verified.") && !page.contains("No inconsistencies found.</strong>"));

@@ -165,7 +165,7 @@ impl Timeline {
                 .first
                 .iter()
                 .chain(&entries.last)
-                .chain(entries.omitted.iter().map(|one| &one.from))
+                .chain(entries.omitted.iter().map(|omitted| &omitted.from))
         });
         entries
             .chain(&self.important)
@@ -346,10 +346,14 @@ mod tests {
             "{}",
             entries[250].title
         );
-        assert!(entries.iter().all(|one| one.covered_by.as_deref() == Some("2.10001")));
+        assert!(
+            entries
+                .iter()
+                .all(|entry| entry.covered_by.as_deref() == Some("2.10001"))
+        );
         let bytes: usize = entries
             .iter()
-            .flat_map(|one| &one.details)
+            .flat_map(|entry| &entry.details)
             .map(|detail| detail.text.len())
             .sum();
         assert!(bytes < 65 * 100_000, "{bytes}");

@@ -174,6 +174,6 @@ fn keeps_fixed_keys(state: &State, key: &[u8], after: Option<&Bytes>) -> bool {
     };
     let before = state
         .get(tables::JWT_PUBLIC_SIGNING_KEYS_METADATA, key)
-        .map(|one| &one.value);
+        .map(|stored| &stored.value);
     fixed(after).is_some_and(|after| fixed(before) == Some(after))
 }

@@ -239,9 +239,9 @@ fn identities(specification: &Specification, contract: &str) -> Value {
         },
     });
     json!({"Identities": {
-        "ManagedIdentities": managed.map(|one| json!({"ClientId": client(one)})).collect::<Vec<_>>(),
+        "ManagedIdentities": managed.map(|identity| json!({"ClientId": client(identity)})).collect::<Vec<_>>(),
         "ApplicationIdentities":
-            federated.map(|one| json!({"ClientId": client(one), "Credential": credential})).collect::<Vec<_>>(),
+            federated.map(|identity| json!({"ClientId": client(identity), "Credential": credential})).collect::<Vec<_>>(),
     }})
 }
 

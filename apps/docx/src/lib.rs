@@ -164,7 +164,7 @@ fn value<'a>(node: Node<'a, '_>, path: &str) -> Option<&'a str> {
 
 /// Looks up an attribute by its local name, ignoring the namespace.
 fn attribute<'a>(node: Node<'a, '_>, name: &str) -> Option<&'a str> {
-    let value = node.attributes().find(|one| one.name() == name)?.value();
+    let value = node.attributes().find(|candidate| candidate.name() == name)?.value();
     (value.len() <= MAX_ATTRIBUTE_BYTES).then_some(value)
 }
 

@@ -278,7 +278,7 @@ fn find_person(names: &[String], is_named: &[bool], sample: &[Vec<String>]) -> P
 /// Returns the index of the column that the data owner chose, matching either its name in the description or its header
 /// in the file.
 fn position(chosen: &str, names: &[String], headers: &[String]) -> Result<usize, FileError> {
-    let among = |all: &[String]| all.iter().position(|one| one == chosen);
+    let among = |all: &[String]| all.iter().position(|candidate| candidate == chosen);
     among(names)
         .or_else(|| among(headers))
         .ok_or_else(|| FileError::UnknownPerson {

@@ -194,7 +194,11 @@ impl fmt::Display for LeftOut {
 
 /// Formats the first few choices as a quoted list.
 fn quoted(choices: &[String]) -> String {
-    let mut quoted: Vec<String> = choices.iter().take(MAX_QUOTED).map(|one| format!("{one:?}")).collect();
+    let mut quoted: Vec<String> = choices
+        .iter()
+        .take(MAX_QUOTED)
+        .map(|choice| format!("{choice:?}"))
+        .collect();
     if choices.len() > MAX_QUOTED {
         quoted.push(format!("and {} more", choices.len() - MAX_QUOTED));
     }

@@ -56,7 +56,9 @@ impl HttpClient {
     pub(crate) fn new(authorities: &[Certificate]) -> Result<Self> {
         let failed = |why: &dyn ToString| DeskError::Setting(format!("failed to set up TLS: {}", why.to_string()));
         let provider = Arc::new(aws_lc_rs::default_provider());
-        let roots = authorities.iter().map(|one| CertificateDer::from(one.der().to_vec()));
+        let roots = authorities
+            .iter()
+            .map(|authority| CertificateDer::from(authority.der().to_vec()));
         let verifier = Verifier::new_with_extra_roots(roots.collect::<Vec<_>>(), provider.clone());
         let verifier = verifier.map_err(|why| {
             let why = format!(

@@ -22,14 +22,14 @@ pub(crate) struct Announced {
 impl HeldSignatures for Announced {
     fn all(&self) -> Vec<HeldSignature> {
         let now = client::now();
-        let waiting = self.requests.all().into_iter().filter(|one| !one.is_old(now));
-        let held = waiting.map(|one| HeldSignature {
-            until: one.end(),
-            summary: one.wants(),
-            page: format!("{}{REQUESTS}/{}", self.origin, one.id),
-            id: one.id,
-            by_name: one.by.name,
-            since: one.at,
+        let waiting = self.requests.all().into_iter().filter(|request| !request.is_old(now));
+        let held = waiting.map(|request| HeldSignature {
+            until: request.end(),
+            summary: request.wants(),
+            page: format!("{}{REQUESTS}/{}", self.origin, request.id),
+            id: request.id,
+            by_name: request.by.name,
+            since: request.at,
         });
         held.collect()
     }

@@ -113,7 +113,7 @@ impl Outcomes {
     pub(crate) fn add(&self, outcome: Outcome) {
         let mut unread = self.unread();
         let oldest = client::now() - MAX_AGE;
-        unread.retain(|one| one.at > oldest);
+        unread.retain(|stored| stored.at > oldest);
         let more = (unread.len() + 1).saturating_sub(MAX_KEPT);
         unread.drain(..more);
         unread.push(outcome);
@@ -123,20 +123,22 @@ impl Outcomes {
     /// Returns the unread outcomes of requests made by the session's user.
     pub(crate) fn of(&self, session: &Session) -> Vec<Outcome> {
         let unread = self.unread();
-        let own = unread.iter().filter(|one| session.is_of(&one.asked_by, &one.account));
+        let own = unread
+            .iter()
+            .filter(|outcome| session.is_of(&outcome.asked_by, &outcome.account));
         own.cloned().collect()
     }
 
     /// Returns the unread outcomes of requests that ended without a signature.
     pub(crate) fn unsigned(&self) -> Vec<Outcome> {
         let unread = self.unread();
-        unread.iter().filter(|one| !one.is_signed()).cloned().collect()
+        unread.iter().filter(|outcome| !outcome.is_signed()).cloned().collect()
     }
 
     /// Returns the outcome of a request, and marks it as read if the session belongs to the requester.
     pub(crate) fn read(&self, id: &str, session: &Session) -> Option<Outcome> {
         let mut unread = self.unread();
-        let place = unread.iter().position(|one| one.id == id)?;
+        let place = unread.iter().position(|stored| stored.id == id)?;
         let outcome = unread.get(place).cloned()?;
         if session.is_of(&outcome.asked_by, &outcome.account) {
             unread.remove(place);

@@ -217,8 +217,10 @@ impl Requests {
     pub(crate) fn open(file: PathBuf, registration: String) -> Result<Self> {
         let mut waiting: Vec<Waiting> = read_list(&file, MAX_LIST_BYTES)?;
         // Older versions did not store the registration. Save it now, so that a later change can be detected.
-        let unnoted = waiting.iter_mut().filter(|one| one.registration.is_empty());
-        let count = unnoted.map(|one| one.registration.clone_from(&registration)).count();
+        let unnoted = waiting.iter_mut().filter(|approval| approval.registration.is_empty());
+        let count = unnoted
+            .map(|approval| approval.registration.clone_from(&registration))
+            .count();
         let requests = Self {
             file,
             registration,
@@ -320,14 +322,17 @@ impl Requests {
     }
 
     pub(crate) fn get(&self, id: &str) -> Option<Waiting> {
-        self.state().waiting.iter().find(|one| one.id == id).cloned()
+        self.state().waiting.iter().find(|approval| approval.id == id).cloned()
     }
 
     /// Finds a pending approval for the same decision on the same content. The stated reasons may differ.
     pub(crate) fn like(&self, act: Act, form: &str, fields: &[Field]) -> Option<Waiting> {
-        let is_same = |one: &&Waiting| {
-            let has_same = |name: &str| one.field(name) == field(fields, name);
-            one.form == form && one.choice() == choice(act, form, fields) && has_same("seen") && has_same("actions")
+        let is_same = |approval: &&Waiting| {
+            let has_same = |name: &str| approval.field(name) == field(fields, name);
+            approval.form == form
+                && approval.choice() == choice(act, form, fields)
+                && has_same("seen")
+                && has_same("actions")
         };
         self.state().waiting.iter().find(is_same).cloned()
     }
@@ -336,7 +341,7 @@ impl Requests {
     /// [`Self::end`].
     pub(crate) fn answer(&self, id: &str) -> Option<Answering<'_>> {
         let mut state = self.state();
-        let one = state.waiting.iter().find(|one| one.id == id).cloned()?;
+        let one = state.waiting.iter().find(|approval| approval.id == id).cloned()?;
         if !state.busy.insert(one.id.clone()) {
             return None;
         }
@@ -352,7 +357,7 @@ impl Requests {
     pub(crate) fn end_unanswered(&self, is_over: impl Fn(&Waiting) -> bool) -> Vec<Waiting> {
         let state = self.state();
         let busy = state.busy.clone();
-        self.end_in(state, |one| !busy.contains(&one.id) && is_over(one))
+        self.end_in(state, |approval| !busy.contains(&approval.id) && is_over(approval))
     }
 
     fn end_in(&self, mut state: MutexGuard<'_, RequestsState>, is_over: impl Fn(&Waiting) -> bool) -> Vec<Waiting> {
@@ -375,13 +380,13 @@ impl Requests {
     /// Removes and returns the pending approvals made under a different client registration. Subject identifiers may
     /// have changed, which would let a user approve their own request.
     pub(crate) fn end_of_other_registrations(&self) -> Vec<Waiting> {
-        self.end(|one| one.registration != self.registration)
+        self.end(|approval| approval.registration != self.registration)
     }
 
     /// Removes and returns the expired pending approvals.
     pub(crate) fn end_old(&self) -> Vec<Waiting> {
         let now = client::now();
-        self.end_unanswered(|one| one.is_old(now))
+        self.end_unanswered(|approval| approval.is_old(now))
     }
 }
 

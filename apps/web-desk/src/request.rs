@@ -135,23 +135,23 @@ impl<'a> Visitor<'a> {
 
     /// Returns the dual approvals that involve this user.
     fn errands(&self) -> Vec<Errand> {
-        let waiting = self.desk.requests().each(|one| {
-            let is_own = self.session.is_of(&one.by, one.account());
+        let waiting = self.desk.requests().each(|approval| {
+            let is_own = self.session.is_of(&approval.by, approval.account());
             let who = if is_own {
                 "You want"
             } else {
-                &format!("{} wants", one.by.name)
+                &format!("{} wants", approval.by.name)
             };
             Errand {
-                stage: if is_own || !self.may_confirm(one) {
+                stage: if is_own || !self.may_confirm(approval) {
                     Stage::Asked
                 } else {
                     Stage::Confirm
                 },
-                words: format!("{who} to {}", one.wants()),
-                address: format!("{REQUESTS}/{}", one.id),
-                page: page_of(&one.form).to_owned(),
-                since: one.at,
+                words: format!("{who} to {}", approval.wants()),
+                address: format!("{REQUESTS}/{}", approval.id),
+                page: page_of(&approval.form).to_owned(),
+                since: approval.at,
             }
         });
         let outcomes = self.desk.outcomes().of(&self.session);

@@ -52,7 +52,7 @@ pub(crate) struct WrittenForms(Mutex<VecDeque<Kept>>);
 impl WrittenForms {
     fn kept(&self) -> MutexGuard<'_, VecDeque<Kept>> {
         let mut kept = self.0.lock();
-        kept.retain(|one| one.since.elapsed() < MAX_AGE);
+        kept.retain(|entry| entry.since.elapsed() < MAX_AGE);
         kept
     }
 
@@ -65,7 +65,9 @@ impl WrittenForms {
             return None;
         }
         let mut kept = self.kept();
-        while kept.len() >= MAX_FORMS || kept.iter().map(|one| one.written.bytes()).sum::<usize>() + bytes > MAX_BYTES {
+        while kept.len() >= MAX_FORMS
+            || kept.iter().map(|entry| entry.written.bytes()).sum::<usize>() + bytes > MAX_BYTES
+        {
             kept.pop_front();
         }
         let address = format!("{WRITTEN}/{id}");
@@ -79,7 +81,9 @@ impl WrittenForms {
 
     pub(crate) fn get(&self, id: &str) -> Option<Written> {
         let kept = self.kept();
-        kept.iter().find(|one| one.id == id).map(|one| one.written.clone())
+        kept.iter()
+            .find(|entry| entry.id == id)
+            .map(|entry| entry.written.clone())
     }
 }
 

@@ -337,7 +337,10 @@ impl Sessions {
         });
         let mut open = self.open.lock();
         if open.len() >= MAX_SESSIONS {
-            let idle = open.values().min_by_key(|one| *one.used.lock()).map(|one| one.key);
+            let idle = open
+                .values()
+                .min_by_key(|candidate| *candidate.used.lock())
+                .map(|candidate| candidate.key);
             idle.and_then(|idle| open.remove(&idle));
         }
         open.insert(session.key, session.clone());
@@ -459,7 +462,7 @@ fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
         .iter()
         .filter_map(|value| value.to_str().ok());
     let mut cookies = cookies.flat_map(|cookies| cookies.split(';'));
-    cookies.find_map(|one| one.trim().strip_prefix(name)?.strip_prefix('='))
+    cookies.find_map(|pair| pair.trim().strip_prefix(name)?.strip_prefix('='))
 }
 
 #[cfg(test)]

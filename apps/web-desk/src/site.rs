@@ -395,7 +395,7 @@ impl Desk {
 
     /// Closes the pending approvals requested by a user who is no longer allowed to sign.
     pub(crate) async fn end_requests_of(&self, who: &Who) {
-        for one in self.0.requests.end(|one| one.by.id == who.id) {
+        for one in self.0.requests.end(|approval| approval.by.id == who.id) {
             self.note_end(&one, "the requester is no longer allowed to sign").await;
         }
     }

@@ -178,7 +178,7 @@ pub(crate) fn checks(assessment: &Assessment) -> Vec<Check> {
     let named = ORDER.iter().flat_map(|(property, names)| {
         let findings: Vec<&Finding> = names
             .iter()
-            .flat_map(|name| assessment.findings.iter().filter(move |one| one.what == *name))
+            .flat_map(|name| assessment.findings.iter().filter(move |finding| finding.what == *name))
             .collect();
         check(*property, &findings, assessment)
     });

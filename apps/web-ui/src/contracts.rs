@@ -186,7 +186,7 @@ async fn show(
         page: wanted.page,
     };
     let total = all.len();
-    let count = |state: ContractState| all.values().filter(|one| **one == state).count();
+    let count = |state: ContractState| all.values().filter(|listed| **listed == state).count();
     let drafts = count(ContractState::Draft);
     let in_vote = count(ContractState::Proposed);
     let view = |(id, state, _): (&String, ContractState, String)| row(&visit, id.clone(), state);

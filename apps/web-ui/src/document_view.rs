@@ -120,11 +120,11 @@ pub(crate) fn sides(left: (&str, &Value), right: (&str, &Value), limit: TimeLimi
 
 /// Renders a list with its added and removed items marked.
 pub(crate) fn changed_list(before: &[String], now: &[String]) -> Safe<String> {
-    let gone = before.iter().filter(|one| !now.contains(one));
-    let gone = gone.map(|one| format!("<li><del>{}</del></li>", escape(one)));
-    let items = now.iter().map(|one| match before.contains(one) {
-        true => format!("<li>{}</li>", escape(one)),
-        false => format!("<li><ins>{}</ins></li>", escape(one)),
+    let gone = before.iter().filter(|item| !now.contains(item));
+    let gone = gone.map(|item| format!("<li><del>{}</del></li>", escape(item)));
+    let items = now.iter().map(|item| match before.contains(item) {
+        true => format!("<li>{}</li>", escape(item)),
+        false => format!("<li><ins>{}</ins></li>", escape(item)),
     });
     Safe(format!("<ul>{}</ul>", gone.chain(items).collect::<String>()))
 }

@@ -63,7 +63,7 @@ async fn show(visit: PageContext, Query(mut search): Query<Search>) -> Result {
         .map(|id| (id, TextKind::Document));
     let of_users = of_users?.into_keys().map(|id| (id, TextKind::UserDocument));
     let mut all: Vec<(String, TextKind)> = of_members.chain(of_users).collect();
-    all.sort_by(|one, other| one.0.cmp(&other.0));
+    all.sort_by(|first, other| first.0.cmp(&other.0));
     let total = all.len();
     let Selected { items, found, pages } = search.select(all.into_iter(), |(id, _)| id);
     let rows: Vec<_> = items.into_iter().map(|(id, kind)| row(service, kind, id)).collect();

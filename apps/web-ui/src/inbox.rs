@@ -291,7 +291,7 @@ async fn next_step(
     }
     let asks = |action: &str| {
         mine.iter()
-            .any(|details| details.actions.iter().any(|one| one.name == action))
+            .any(|details| details.actions.iter().any(|proposed| proposed.name == action))
     };
     if !service.is_open().await? {
         let is_asked = asks("transition_service_to_open");

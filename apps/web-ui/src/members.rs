@@ -166,7 +166,7 @@ async fn one(visit: PageContext, Path(id): Path<String>) -> Result {
         row: MemberRow::new(member, &visit, changed.get(&member.id).copied()),
         is_ending: certificate
             .as_ref()
-            .is_some_and(|one| client::now() >= one.expiry_warning_from()),
+            .is_some_and(|cert| client::now() >= cert.expiry_warning_from()),
         certificate,
         data: data(member, &visit),
         may_propose: create::require_membership(&visit).is_ok(),

@@ -38,7 +38,7 @@ impl OpenedAnswers {
             answer: Arc::new(answer),
         };
         let mut all = self.0.lock();
-        all.retain(|one| one.person != opened.person || one.commitment != opened.commitment);
+        all.retain(|entry| entry.person != opened.person || entry.commitment != opened.commitment);
         if all.len() >= MAX_OPENED {
             all.pop_front();
         }
@@ -58,8 +58,8 @@ impl OpenedAnswers {
         let all = self.0.lock();
         let found = all
             .iter()
-            .find(|one| one.person == person && one.commitment == result.commitment);
-        found.map(|one| Arc::clone(&one.answer))
+            .find(|entry| entry.person == person && entry.commitment == result.commitment);
+        found.map(|entry| Arc::clone(&entry.answer))
     }
 }
 

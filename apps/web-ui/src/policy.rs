@@ -92,7 +92,7 @@ fn claims(policy: &Map<String, Value>) -> Vec<Claim> {
     let is_told = |name: &str| {
         told.contains(&name)
             || (has_endorsement && ENDORSEMENT.contains(&name))
-            || (has_release && RELEASE.iter().any(|one| name.ends_with(one)))
+            || (has_release && RELEASE.iter().any(|suffix| name.ends_with(suffix)))
     };
     let others = policy.iter().filter(|(name, _)| !is_told(name));
     claims.extend(others.map(|(name, values)| Claim {

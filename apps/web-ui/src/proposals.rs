@@ -80,7 +80,7 @@ struct ProposalsPage {
 async fn page(visit: PageContext, Query(wanted): Query<Wanted>) -> Result {
     let service = visit.service();
     let mut proposals = latest_first(service).await?;
-    proposals.sort_by_key(|one| !one.is_open());
+    proposals.sort_by_key(|proposal| !proposal.is_open());
     let count = proposals.len();
     let open = proposals.iter().filter(|proposal| proposal.is_open()).count();
     let number = wanted.page.min(count.saturating_sub(1) / PER_PAGE);
@@ -90,7 +90,7 @@ async fn page(visit: PageContext, Query(wanted): Query<Wanted>) -> Result {
     let loaded = join_all(
         shown
             .into_iter()
-            .map(|one| ProposalDetails::of(&visit.site, &electorate, one))
+            .map(|proposal| ProposalDetails::of(&visit.site, &electorate, proposal))
             .collect::<Vec<_>>(),
     )
     .await;
@@ -155,7 +155,7 @@ pub(crate) async fn latest_first(service: &Service) -> client::Result<Vec<Propos
         .enumerate()
         .map(|(rank, change)| (change.id.as_str(), rank))
         .collect();
-    proposals.sort_by_key(|one| ranks.get(one.id.as_str()).copied().unwrap_or(usize::MAX));
+    proposals.sort_by_key(|proposal| ranks.get(proposal.id.as_str()).copied().unwrap_or(usize::MAX));
     Ok(proposals)
 }
 
@@ -205,12 +205,12 @@ fn votes(details: &ProposalDetails, names: &Names, me: Option<&str>) -> Votes {
     };
     let mut signatures: Vec<Signature> = details.voters().into_iter().map(signature).collect();
     // Show cast votes in the order they were cast, then missing votes by name, with the viewer's last.
-    signatures.sort_by_cached_key(|one| {
-        let is_missing = one.vote.is_none();
+    signatures.sort_by_cached_key(|entry| {
+        let is_missing = entry.vote.is_none();
         (
             is_missing,
-            is_missing && one.is_me,
-            if is_missing { one.name.clone() } else { String::new() },
+            is_missing && entry.is_me,
+            if is_missing { entry.name.clone() } else { String::new() },
         )
     });
     Votes {

@@ -164,7 +164,7 @@ pub(crate) async fn section(visit: &PageContext, contract: &str) -> Result<Safe<
     for some in approved?.chunks(AT_ONCE) {
         let rows = some
             .iter()
-            .map(|one| AnalysisRow::new(service, contract, one, &budgets));
+            .map(|analysis| AnalysisRow::new(service, contract, analysis, &budgets));
         analyses.extend(try_join_all(rows.collect::<Vec<_>>()).await?);
     }
     let section = QuestionsSection {

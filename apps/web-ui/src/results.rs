@@ -263,9 +263,9 @@ impl ShownResult {
             .iter()
             .filter(|id| is_pending && !result.approvals.contains(id));
         let (mine, others): (Vec<_>, Vec<_>) = undecided.partition(|id| Some(id.as_str()) == me);
-        let recipient = |one: &Principal| match one.kind {
-            PrincipalKind::Member => name(&one.id),
-            PrincipalKind::User => format!("user {}", crate::text::short(&one.id)),
+        let recipient = |principal: &Principal| match principal.kind {
+            PrincipalKind::Member => name(&principal.id),
+            PrincipalKind::User => format!("user {}", crate::text::short(&principal.id)),
         };
         Self {
             name: result.name.clone().unwrap_or_else(|| result.id.clone()),

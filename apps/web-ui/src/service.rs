@@ -150,7 +150,7 @@ fn present(assessment: &Assessment, machines: &[Machine], issuers: &Issuers, set
         format!("Rules with digest {}…", short(&rules)),
         format!("Recovery shares required: {shares}"),
     ]);
-    all.extend(settings.delegations.iter().map(|one| one.text.to_owned()));
+    all.extend(settings.delegations.iter().map(|delegation| delegation.text.to_owned()));
     let running = machines.iter().filter(|machine| machine.state != MachineState::Retired);
     all.extend(running.map(|machine| format!("Node {}", machine.name)));
     all.extend(

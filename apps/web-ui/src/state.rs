@@ -274,7 +274,7 @@ impl KeptActions {
     /// Caches an action list and returns its digest. If the user has reached the limit, their oldest list is evicted.
     fn keep(&mut self, person: String, text: String) -> String {
         let digest = hex::encode(crypto::sha256(text.as_bytes()));
-        self.0.retain(|one| one.person != person || one.digest != digest);
+        self.0.retain(|entry| entry.person != person || entry.digest != digest);
         let mut own = self.0.iter().enumerate().filter(|(_, one)| one.person == person);
         let oldest = own.next().map(|(place, _)| place);
         let has_too_many = own.count() + 1 >= MAX_ACTIONS;
@@ -293,8 +293,8 @@ impl KeptActions {
     }
 
     fn text(&self, digest: &str) -> Option<&str> {
-        let found = self.0.iter().find(|one| one.digest == digest);
-        found.map(|one| one.text.as_str())
+        let found = self.0.iter().find(|entry| entry.digest == digest);
+        found.map(|entry| entry.text.as_str())
     }
 }
 

@@ -168,8 +168,13 @@ pub(crate) async fn section(visit: &PageContext, contract: &str, status: Option<
         address: address(contract),
         begun: format!("/ui/contracts/{}/new-tables", segment(contract)),
         missing,
-        has_own: tables.iter().any(|one| visit.session.member_id() == Some(&one.owner)),
-        tables: tables.iter().map(|one| TableRow::new(contract, one, visit)).collect(),
+        has_own: tables
+            .iter()
+            .any(|table| visit.session.member_id() == Some(&table.owner)),
+        tables: tables
+            .iter()
+            .map(|table| TableRow::new(contract, table, visit))
+            .collect(),
         is_member: crate::proposals::create::require_membership(visit).is_ok(),
     };
     let upload = (missing.is_none() && section.is_member).then(|| FormAction::new(&section.address, "upload"));
@@ -248,7 +253,7 @@ impl Found {
     async fn read(visit: &PageContext, contract: &str, name: &str) -> Result<Self> {
         let read_at = visit.service().precondition(contract).await?;
         let all = catalog::tables(visit.service(), contract).await?;
-        let found = all.into_iter().find(|one| one.name == name).ok_or_else(|| {
+        let found = all.into_iter().find(|table| table.name == name).ok_or_else(|| {
             let why = "No table with this name has been published under this contract.";
             Refusal::new(StatusCode::NOT_FOUND, "Table not found.", why)
         })?;

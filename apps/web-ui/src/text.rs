@@ -135,7 +135,7 @@ pub(crate) const MAX_NAMED: usize = 8;
 /// Joins names into an HTML list, like [`list`]. If there are too many, lists the first few and links to `all`, the
 /// page with the full list.
 pub(crate) fn first_names(names: &[String], all: &str) -> Safe<String> {
-    let mut parts: Vec<String> = names.iter().take(MAX_NAMED).map(|one| name(one)).collect();
+    let mut parts: Vec<String> = names.iter().take(MAX_NAMED).map(|entry| name(entry)).collect();
     let more = names.len() - parts.len();
     if more > 0 {
         parts.push(format!("<a href=\"{}\">{} more</a>", escape(all), count(more)));

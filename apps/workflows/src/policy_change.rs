@@ -76,7 +76,11 @@ impl PolicyChange {
     /// Returns a message that says what the statement lacks. The caller must prefix it with a subject.
     pub fn of_statement(statement: &[u8]) -> Result<Self, String> {
         let parsed = Statement::from_bytes(statement).map_err(|why| format!("is not a signed statement: {why}"))?;
-        let mut ledgers: Vec<String> = parsed.receipts().flatten().map(|one| one.ledger().to_owned()).collect();
+        let mut ledgers: Vec<String> = parsed
+            .receipts()
+            .flatten()
+            .map(|receipt| receipt.ledger().to_owned())
+            .collect();
         ledgers.sort();
         ledgers.dedup();
         let feed = parsed.feed().ok_or("does not specify a product line (CWT claim sub)")?;
@@ -119,7 +123,7 @@ impl PolicyChange {
         let operation = match file.get("type") {
             None => Operation::Add,
             Some(given) => {
-                let operation = Operation::ALL.into_iter().find(|one| given == one.name());
+                let operation = Operation::ALL.into_iter().find(|candidate| given == candidate.name());
                 operation
                     .ok_or_else(|| format!("has the unsupported type {given} (expected add, remove or replace)"))?
             }

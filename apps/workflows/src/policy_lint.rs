@@ -239,7 +239,7 @@ pub fn check_actions(actions: &[Action]) -> Vec<String> {
     let changes = actions
         .iter()
         .filter(|action| action.name == "set_clean_room_policy")
-        .filter_map(|one| one.args.as_ref());
+        .filter_map(|action| action.args.as_ref());
     let added = changes.filter(|args| args.get("type").is_some_and(|change| change != "remove"));
     let added = added
         .filter_map(|args| args.get("claims")?.as_object())

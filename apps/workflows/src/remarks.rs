@@ -133,7 +133,9 @@ pub fn field_of(value: &PersonalValue) -> String {
 /// every value that the proposer signed.
 #[must_use]
 pub fn unknown_value(values: &[PersonalValue]) -> Option<String> {
-    let unknown = values.iter().find(|one| one.state != PersonalValueState::Verified)?;
+    let unknown = values
+        .iter()
+        .find(|value| value.state != PersonalValueState::Verified)?;
     let name = field_of(unknown);
     Some(match unknown.state {
         PersonalValueState::Forged => {

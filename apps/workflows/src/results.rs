@@ -18,7 +18,7 @@ impl ResultVerdict {
     #[must_use]
     pub fn is_signed(self, result: &CleanRoomResult, me: Option<&str>) -> bool {
         me.is_some_and(|me| match self {
-            Self::Approve => result.approvals.iter().any(|one| one == me),
+            Self::Approve => result.approvals.iter().any(|approver| approver == me),
             Self::Reject => result.rejected_by.as_deref() == Some(me),
         })
     }

@@ -93,7 +93,9 @@ pub fn facts(document: &TermsDocument, status: Option<&TermsStatus>, names: &Nam
         facts.push(Fact::new("Release limits", limits.collect()));
     }
     if !budgets.is_empty() {
-        let left = |name: &str| status.and_then(|status| status.budgets.iter().find(|one| one.name == name));
+        let left = |name: &str| {
+            status.and_then(|status| status.budgets.iter().find(|budget_status| budget_status.name == name))
+        };
         let budgets = budgets.iter().map(|one| budget(one, left(&one.name), names));
         facts.push(Fact::new("Budgets", budgets.collect()));
     }

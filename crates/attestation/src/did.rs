@@ -47,7 +47,8 @@ pub fn resolve(did: &str, chain: &[Certificate]) -> Result<()> {
     }
     let (hash, authority, policies) = parse(did).ok_or_else(|| reject(did.to_owned()))?;
     let (leaf, authorities) = chain.split_first().ok_or_else(|| reject("no certificate".into()))?;
-    let is_named = |one: &&Certificate| BASE64_URL_SAFE_NO_PAD.encode(hash.digest(one.der())) == authority;
+    let is_named =
+        |certificate: &&Certificate| BASE64_URL_SAFE_NO_PAD.encode(hash.digest(certificate.der())) == authority;
     if !authorities.iter().filter(is_named).any(path_validation::is_authority) {
         return Err(reject(format!("no CA with the fingerprint {authority}")));
     }
@@ -154,8 +155,8 @@ fn has_subject(leaf: &X509Certificate<'_>, pairs: &str) -> Option<bool> {
         let mut attributes = leaf
             .subject()
             .iter_attributes()
-            .filter(|one| one.attr_type().to_id_string() == oid);
-        let first = attributes.next().and_then(|one| one.as_str().ok());
+            .filter(|attr| attr.attr_type().to_id_string() == oid);
+        let first = attributes.next().and_then(|attr| attr.as_str().ok());
         all &= first == Some(value.as_str()) && attributes.next().is_none();
     }
     Some(all)
@@ -196,8 +197,8 @@ fn has_fulcio_issuer(leaf: &X509Certificate<'_>, value: &str) -> Option<bool> {
     let mut issuers = leaf
         .extensions()
         .iter()
-        .filter(|one| one.oid.to_id_string() == FULCIO_ISSUER);
-    Some(issuers.any(|one| one.value == wanted.as_bytes()))
+        .filter(|extension| extension.oid.to_id_string() == FULCIO_ISSUER);
+    Some(issuers.any(|extension| extension.value == wanted.as_bytes()))
 }
 
 /// Percent-decodes a value (RFC 3986 section 2.1). Everything except letters, digits, `-`, `.` and `_` must be encoded,

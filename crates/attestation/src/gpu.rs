@@ -203,11 +203,13 @@ impl Report<'_> {
     /// different reference values, so the closest match is used.
     pub(crate) fn differences(&self, references: &[References]) -> Option<Vec<u16>> {
         let chip = self.chip();
-        let is_for = |one: &&References, version: &str| one.chip == chip && one.version.eq_ignore_ascii_case(version);
+        let is_for = |reference: &&References, version: &str| {
+            reference.chip == chip && reference.version.eq_ignore_ascii_case(version)
+        };
         let driver = self.driver()?;
-        let driver = references.iter().find(|one| is_for(one, &driver))?;
+        let driver = references.iter().find(|reference| is_for(reference, &driver))?;
         let firmware = self.vbios()?;
-        let firmware = references.iter().filter(|one| is_for(one, &firmware));
+        let firmware = references.iter().filter(|reference| is_for(reference, &firmware));
         firmware
             .map(|firmware| self.differing(driver, firmware))
             .min_by_key(Vec::len)
@@ -227,7 +229,7 @@ impl Report<'_> {
                 // Each index should have one reference value, so an index that appears in both manifests counts as a
                 // mismatch.
                 let is_single = !(driver.measurements.contains_key(index) && firmware.measurements.contains_key(index));
-                is_single && found.any(|(_, value)| digests.iter().any(|one| one == value))
+                is_single && found.any(|(_, value)| digests.iter().any(|digest| digest == value))
             }
             Accepted::Minimum(minimum) => {
                 let found = index.checked_sub(OF_OPAQUE_DATA).and_then(|kind| self.number(kind));
@@ -238,7 +240,10 @@ impl Report<'_> {
         let compared = of_driver
             .chain(of_firmware)
             .filter(|(index, _)| !(is_off && **index == OF_VIDEO_DECODER));
-        let mut differing: Vec<u16> = compared.filter(|one| !is_right(one)).map(|(index, _)| *index).collect();
+        let mut differing: Vec<u16> = compared
+            .filter(|reference| !is_right(reference))
+            .map(|(index, _)| *index)
+            .collect();
         differing.sort_unstable();
         differing.dedup();
         differing
@@ -283,7 +288,7 @@ impl Report<'_> {
         let device = self
             .certificates
             .first()
-            .and_then(|one| path_validation::parse(one).ok());
+            .and_then(|certificate| path_validation::parse(certificate).ok());
         let is_certified = device.is_some_and(|device| certifies(&device, reported));
         let expected = "the firmware digest from the device certificate";
         Rejection::unless(is_certified, Check::GpuFirmware, expected, hex::encode(reported))
@@ -372,7 +377,7 @@ impl Report<'_> {
 /// Returns whether a device certificate contains the given firmware digest.
 fn certifies(device: &X509Certificate<'_>, firmware: &[u8]) -> bool {
     let extensions = device.extensions().iter();
-    let mut certified = extensions.filter(|one| FIRMWARE.contains(&one.oid.to_id_string().as_str()));
+    let mut certified = extensions.filter(|extension| FIRMWARE.contains(&extension.oid.to_id_string().as_str()));
     firmware.len() == DIGEST_BYTES
-        && certified.any(|one| one.value.windows(DIGEST_BYTES).any(|digest| digest == firmware))
+        && certified.any(|extension| extension.value.windows(DIGEST_BYTES).any(|digest| digest == firmware))
 }

@@ -175,7 +175,7 @@ impl Members {
 
     fn authorities(&self) -> Option<Vec<Certificate>> {
         let bundle = self.0.get("cabundle")?.as_array()?;
-        let certificate = |one: &Value| Certificate::from_der(one.as_bytes()?).ok();
+        let certificate = |value: &Value| Certificate::from_der(value.as_bytes()?).ok();
         let certificates: Vec<Certificate> = bundle
             .iter()
             .take(MAX_AUTHORITIES + 1)
@@ -209,7 +209,10 @@ fn check_chain(signer: &Certificate, authorities: &[Certificate], time: i64) -> 
     let path: Vec<&Certificate> = std::iter::once(signer).chain(authorities.iter().rev()).collect();
     path_validation::check_path(path.iter().copied()).map_err(reject)?;
     path_validation::check_signer(signer).map_err(reject)?;
-    match path.iter().find(|one| !path_validation::is_valid_at(one, time)) {
+    match path
+        .iter()
+        .find(|certificate| !path_validation::is_valid_at(certificate, time))
+    {
         Some(expired) => Err(reject(format!(
             "{}, which was not valid when the document was created",
             expired.subject()

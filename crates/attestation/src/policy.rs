@@ -153,14 +153,14 @@ pub fn explain(policies: &[(&str, &Policy)], claims: &Claims) -> Explanation {
         .iter()
         .map(|(name, policy)| policy.explain(name, claims))
         .collect();
-    let misses = |one: &&Alternative| one.claims.iter().filter(|claim| !claim.met).count();
+    let misses = |alternative: &&Alternative| alternative.claims.iter().filter(|claim| !claim.met).count();
     let closest = alternatives
         .iter()
-        .filter(|one| !one.claims.is_empty())
+        .filter(|alternative| !alternative.claims.is_empty())
         .min_by_key(misses);
-    let closest = closest.map(|one| one.name.clone());
+    let closest = closest.map(|alternative| alternative.name.clone());
     Explanation {
-        met: alternatives.iter().any(|one| one.met),
+        met: alternatives.iter().any(|alternative| alternative.met),
         closest,
         alternatives,
     }
@@ -286,7 +286,10 @@ mod tests {
         for kind in Kind::ALL {
             let row: &EvidenceKind = kind.into();
             assert_eq!(
-                (kind.name(), EvidenceKind::all().filter(|one| *one == row).count()),
+                (
+                    kind.name(),
+                    EvidenceKind::all().filter(|candidate| *candidate == row).count()
+                ),
                 (row.name, 1)
             );
         }

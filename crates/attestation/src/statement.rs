@@ -291,8 +291,9 @@ impl Statement {
         self.check_signature()?;
         let reject = |found: String| Rejection::new(Check::StatementChain, VALID_CHAIN, found);
         let chain = path_validation::chain_of(&self.message).map_err(reject)?;
-        let is_valid = |one: &&Certificate| time.is_none_or(|time| path_validation::is_valid_at(one, time));
-        if let Some(other) = chain.iter().find(|one| !is_valid(one)) {
+        let is_valid =
+            |certificate: &&Certificate| time.is_none_or(|time| path_validation::is_valid_at(certificate, time));
+        if let Some(other) = chain.iter().find(|certificate| !is_valid(certificate)) {
             return Err(reject(format!("{}, which is not currently valid", other.subject())));
         }
         self.check_issuer(&chain)
@@ -371,8 +372,14 @@ impl Statement {
         let expected = "certificates that were valid when the receipt was issued";
         let reject = |found: String| Rejection::new(Check::StatementChain, expected, found);
         let chain = path_validation::chain_of(&self.message).map_err(reject)?;
-        let is_valid = |time: i64| chain.iter().all(|one| path_validation::is_valid_at(one, time));
-        let (mut valid, others): (Vec<_>, Vec<_>) = registrations.into_iter().partition(|one| is_valid(one.time));
+        let is_valid = |time: i64| {
+            chain
+                .iter()
+                .all(|certificate| path_validation::is_valid_at(certificate, time))
+        };
+        let (mut valid, others): (Vec<_>, Vec<_>) = registrations
+            .into_iter()
+            .partition(|registration| is_valid(registration.time));
         if let (true, Some(other)) = (valid.is_empty(), others.first()) {
             return Err(reject(format!("a receipt issued at Unix time {}", other.time)));
         }

@@ -64,7 +64,9 @@ pub(crate) fn verify(bytes: &[u8], collateral: &Collateral, trail: &mut Trail) -
     let collateral = collateral.for_quote(&quote);
     let certificates = collateral.certificates(&quote);
     let dates = trail.note(Check::TdxCollateral, Dates::of(&collateral, &certificates))?;
-    let root = certificates.into_iter().find(|one| simulated::is_root(one, ROOT));
+    let root = certificates
+        .into_iter()
+        .find(|certificate| simulated::is_root(certificate, ROOT));
     let now = u64::try_from(dates.newest).unwrap_or_default();
     let verdict = match &root {
         Some(root) => QuoteVerifier::<Provider>::new_with_config(root.der().to_vec())

@@ -194,8 +194,8 @@ fn owned(jwk: &Value, time: i64) -> Result<OwnedKey, String> {
 fn certified(chain: &Value, time: i64) -> Result<OwnedKey, String> {
     let chain = chain.as_array().filter(|chain| chain.len() <= MAX_CERTIFICATES);
     let chain = chain.ok_or("a certificate list that is malformed or too long")?;
-    let certificate = |one: &Value| {
-        let der = BASE64_STANDARD.decode(one.as_str()?).ok()?;
+    let certificate = |encoded: &Value| {
+        let der = BASE64_STANDARD.decode(encoded.as_str()?).ok()?;
         Certificate::from_der(&der).ok()
     };
     let chain: Option<Vec<Certificate>> = chain.iter().map(certificate).collect();
@@ -206,7 +206,7 @@ fn certified(chain: &Value, time: i64) -> Result<OwnedKey, String> {
     root.verify_peer(root)
         .map_err(|_| "a certificate chain without its root")?;
     path_validation::check_path(&chain)?;
-    if let Some(expired) = chain.iter().find(|one| !path_validation::is_valid_at(one, time)) {
+    if let Some(expired) = chain.iter().find(|cert| !path_validation::is_valid_at(cert, time)) {
         return Err(format!("{}, which was not valid", expired.subject()));
     }
     let fingerprint = root.id();

@@ -54,7 +54,7 @@ impl Evidence {
     fn sample(name: &str) -> Self {
         let pem = String::from_utf8(read(&format!("{name}/chain.pem"))).unwrap();
         let chain = crypto::certificates_from_pem(&pem).unwrap();
-        let chain: Vec<Vec<u8>> = chain.iter().map(|one| one.der().to_vec()).collect();
+        let chain: Vec<Vec<u8>> = chain.iter().map(|certificate| certificate.der().to_vec()).collect();
         Self {
             report: read(&format!("{name}/report.bin")),
             chain: chain.try_into().unwrap(),

@@ -163,7 +163,7 @@ mod tests {
 
     /// Collects every visible leaf command and its help text.
     fn leaves(command: &clap::Command, path: &str, found: &mut Vec<(String, String)>) {
-        let shown = |one: &&clap::Command| !one.is_hide_set() && one.get_name() != "help";
+        let shown = |subcommand: &&clap::Command| !subcommand.is_hide_set() && subcommand.get_name() != "help";
         for inner in command.get_subcommands().filter(shown) {
             leaves(inner, &format!("{path} {}", inner.get_name()), found);
         }

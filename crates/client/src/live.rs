@@ -261,7 +261,12 @@ impl<S: ServiceSource> LiveService<S> {
 
     /// Records that `service` presented a different certificate, and returns whether the service can be reopened.
     fn is_renewable(&self, service: &Arc<Service>) -> bool {
-        let is_current = |opened: &Opened| opened.service.as_ref().is_some_and(|one| Arc::ptr_eq(one, service));
+        let is_current = |opened: &Opened| {
+            opened
+                .service
+                .as_ref()
+                .is_some_and(|current| Arc::ptr_eq(current, service))
+        };
         if !is_current(&self.lock()) {
             // A concurrent request has already reopened the service.
             return true;

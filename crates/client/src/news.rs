@@ -272,7 +272,7 @@ impl NewsState {
             }
         }
         news.extend(self.of_decisions(caller, decisions?).await?);
-        news.sort_by_key(|one| std::cmp::Reverse(one.time));
+        news.sort_by_key(|item| std::cmp::Reverse(item.time));
         news.extend(endings(&in_force, caller.now));
         Ok(news)
     }

@@ -251,10 +251,13 @@ impl NodePolicy {
 /// Describes the unmet claims of the policy alternative that came closest to matching.
 fn difference(explanation: &Explanation) -> String {
     let misses = |claims: &[attestation::policy::Explained]| claims.iter().filter(|claim| !claim.met).count();
-    let closest = explanation.alternatives.iter().min_by_key(|one| misses(&one.claims));
+    let closest = explanation
+        .alternatives
+        .iter()
+        .min_by_key(|alternative| misses(&alternative.claims));
     let unmet = closest
         .into_iter()
-        .flat_map(|one| &one.claims)
+        .flat_map(|alternative| &alternative.claims)
         .filter(|claim| !claim.met);
     let tell = |claim: &attestation::policy::Explained| {
         let found = claim.found.as_ref().map_or_else(|| "missing".into(), Value::to_string);

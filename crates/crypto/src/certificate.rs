@@ -203,7 +203,7 @@ fn alternative_names<'a>(certificate: &X509Certificate<'a>) -> Option<&'a [u8]> 
     let names = certificate
         .extensions()
         .iter()
-        .find(|one| one.oid == OID_X509_EXT_SUBJECT_ALT_NAME);
+        .find(|extension| extension.oid == OID_X509_EXT_SUBJECT_ALT_NAME);
     names.map(|names| names.value)
 }
 

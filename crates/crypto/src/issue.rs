@@ -345,7 +345,7 @@ mod tests {
         assert_eq!(&endorsed.public_key().unwrap(), node.public());
         let signer = statement_certificate(&endorsed, &service, &certificate).unwrap();
         signer.verify_issued_by(&certificate).unwrap();
-        let parts = |one: &Certificate| (one.subject().to_owned(), one.not_after(), one.public_key().unwrap());
+        let parts = |cert: &Certificate| (cert.subject().to_owned(), cert.not_after(), cert.public_key().unwrap());
         assert_eq!(parts(&signer), parts(&endorsed));
         assert!(!signer.der().windows(9).any(|part| part == b"localhost"));
         let own = self_signed(&node, "CCF Node", &names, VALIDITY).unwrap();

@@ -283,7 +283,7 @@ impl KeyFile {
                 .iter()
                 .any(|other| other != issuer && names_issuer(other, issuer))
         };
-        let mut meant: Vec<&Certificate> = self.certificates.iter().filter(|one| !issued_another(one)).collect();
+        let mut meant: Vec<&Certificate> = self.certificates.iter().filter(|cert| !issued_another(cert)).collect();
         meant.dedup();
         match (meant.as_slice(), self.certificates.first()) {
             ([one], _) => Ok(one),
@@ -296,7 +296,7 @@ impl KeyFile {
                 "the file contains {} certificates that do not form a chain. Write the first certificate ({}) to a \
                  separate file with: {}",
                 many.len(),
-                many.first().map(|one| one.subject()).unwrap_or_default(),
+                many.first().map(|cert| cert.subject()).unwrap_or_default(),
                 self.command_for_first()
             ))),
         }

@@ -90,7 +90,7 @@ impl MlDsaKey {
         }
         let parameters = ALL
             .iter()
-            .find(|one| one.cose.iter().any(|cose| algorithm == Some(&Value::from(*cose))));
+            .find(|candidate| candidate.cose.iter().any(|cose| algorithm == Some(&Value::from(*cose))));
         let found = parameters.zip(key.and_then(Value::as_bytes));
         let found = found.filter(|(parameters, key)| key.len() == usize::from(parameters.key_bytes));
         let (parameters, key) = found.ok_or_else(malformed)?;

@@ -320,7 +320,7 @@ impl Cache {
 
     fn keep(&self, chain: String) {
         let mut chains = self.lock();
-        chains.retain(|one| *one != chain);
+        chains.retain(|cached| *cached != chain);
         chains.push_back(chain);
         while chains.len() > self.capacity {
             chains.pop_front();

@@ -46,7 +46,7 @@ impl<S: Clone + PartialEq, D: Clone> Documents<S, D> {
     /// # Errors
     /// Returns the request's error if no previous document is cached.
     pub(crate) async fn get(&self, subject: &S, request: impl Future<Output = Result<D>>) -> Result<D> {
-        let known = self.kept().iter().find(|one| one.subject == *subject).cloned();
+        let known = self.kept().iter().find(|entry| entry.subject == *subject).cloned();
         if let Some(known) = &known
             && known.at.elapsed() < self.life
         {
@@ -72,7 +72,7 @@ impl<S: Clone + PartialEq, D: Clone> Documents<S, D> {
     /// full.
     fn keep(&self, subject: S, document: D) {
         let mut kept = self.kept();
-        kept.retain(|one| one.subject != subject);
+        kept.retain(|entry| entry.subject != subject);
         if kept.len() >= KEPT {
             kept.remove(0);
         }

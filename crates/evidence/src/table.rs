@@ -107,7 +107,7 @@ pub(crate) mod tests {
         let data = std::path::PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/attestation");
         let pem = std::fs::read_to_string(data.join(name).join("chain.pem")).unwrap();
         let chain = crypto::certificates_from_pem(&pem).unwrap();
-        let ders: Vec<Vec<u8>> = chain.iter().map(|one| one.der().to_vec()).collect();
+        let ders: Vec<Vec<u8>> = chain.iter().map(|cert| cert.der().to_vec()).collect();
         let crl = ("92f81bc358114d3d97ffd19f88dc67ea", vec![1, 2, 3]);
         let entries = [
             (ARK, ders[2].clone()),

@@ -251,9 +251,9 @@ mod tests {
         let answer = answer(&Value::Null, &payload.to_string());
         let mut discovery = discovery(ALLOW_ALL[1]);
         assert_eq!(discovery.check(&answer, &[ALLOW_ALL[1].into()]).unwrap(), certificate);
-        let digests = |one: &str, two: &str| {
+        let digests = |constitution: &str, two: &str| {
             Some(Digests {
-                constitution: one.into(),
+                constitution: constitution.into(),
                 application: two.into(),
             })
         };

@@ -112,9 +112,11 @@ pub(crate) fn versions(reference: &VaultReference) -> Result<Vec<VaultReference>
 /// Parses one page of a version list into creation times and references.
 fn versions_in(reference: &VaultReference, answer: &Value) -> Vec<(Option<i64>, VaultReference)> {
     let listed = answer.get("value").and_then(Value::as_array).into_iter().flatten();
-    let versions = listed.filter_map(|one| {
-        let created = one.pointer("/attributes/created").and_then(Value::as_i64);
-        let id = one.get(if reference.is_certificate { "id" } else { "kid" })?.as_str()?;
+    let versions = listed.filter_map(|item| {
+        let created = item.pointer("/attributes/created").and_then(Value::as_i64);
+        let id = item
+            .get(if reference.is_certificate { "id" } else { "kid" })?
+            .as_str()?;
         let version = if reference.is_certificate {
             reference.certificate(id)
         } else {

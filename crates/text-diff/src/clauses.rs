@@ -210,7 +210,7 @@ mod tests {
         for text in ["a\n b\n\n\n§ 2 c\n\n", "x", "a\r\nb\n", "3. ä \n \n\u{a0}4) ö 1\n"] {
             let whole: String = clauses(text)
                 .iter()
-                .map(|one| [one.mark, one.text, one.gap].concat())
+                .map(|clause| [clause.mark, clause.text, clause.gap].concat())
                 .collect();
             assert_eq!(whole, text);
         }

@@ -51,6 +51,6 @@ fn ders(pem: &str) -> Vec<Vec<u8>> {
     certificates_from_pem(pem)
         .expect("certificates")
         .iter()
-        .map(|one| one.der().to_vec())
+        .map(|certificate| certificate.der().to_vec())
         .collect()
 }

@@ -37,11 +37,13 @@ pub fn run(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
     if is_resolved(text) {
         let (authority, policies) = text.split_once("::").expect("it has policies");
-        let authorities = CHAIN[1..].iter().map(|one| URL_SAFE_NO_PAD.encode(sha256(one.der())));
+        let authorities = CHAIN[1..]
+            .iter()
+            .map(|certificate| URL_SAFE_NO_PAD.encode(sha256(certificate.der())));
         assert!(
             authorities
                 .into_iter()
-                .any(|one| authority == format!("did:x509:0:sha256:{one}")),
+                .any(|fingerprint| authority == format!("did:x509:0:sha256:{fingerprint}")),
             "{text:?}"
         );
         check_policies(policies);

@@ -203,7 +203,9 @@ impl Parameter {
         let parameter = Self::deserialize(value).map_err(|why| why.to_string())?;
         let is_right = match &parameter {
             Self::Date { least, most } => is_day(least) && is_day(most) && least <= most,
-            Self::Integer { least, most } => [least, most].iter().all(|one| one.abs() <= MAX_INTEGER) && least <= most,
+            Self::Integer { least, most } => {
+                [least, most].iter().all(|bound| bound.abs() <= MAX_INTEGER) && least <= most
+            }
             Self::Text { choices } => {
                 let is_short = |choice: &String| choice.chars().count() <= MAX_CHOICE_CHARS;
                 (1..=MAX_CHOICES).contains(&choices.len()) && choices.iter().all(is_short)

@@ -193,7 +193,7 @@ impl Listed {
                 });
             }
         });
-        changes.sort_by(|one, other| (other.written.seqno, &one.id).cmp(&(one.written.seqno, &other.id)));
+        changes.sort_by(|change, other| (other.written.seqno, &change.id).cmp(&(change.written.seqno, &other.id)));
         (changes, seqnos.into_iter().filter(|seqno| *seqno < first).max())
     }
 }

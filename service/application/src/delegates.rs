@@ -275,7 +275,7 @@ fn remove(claims: &mut Map<String, Value>, name: &str, values: &[Value], policy_
         stored.clear();
     }
     for value in values.iter().filter(|value| !value.is_boolean()) {
-        let Some(at) = stored.iter().position(|one| one == value) else {
+        let Some(at) = stored.iter().position(|existing| existing == value) else {
             return Err(invalid(missing_value(value, &stored)));
         };
         stored.remove(at);

@@ -315,7 +315,8 @@ impl BootInfo {
         }
         let name = format!("{prefix}-advisory-ids");
         let allowed = policy.get(&name).and_then(Value::as_array);
-        let is_allowed = |id: &&String| allowed.is_some_and(|allowed| allowed.iter().any(|one| one == id.as_str()));
+        let is_allowed =
+            |id: &&String| allowed.is_some_and(|allowed| allowed.iter().any(|advisory| advisory == id.as_str()));
         match self.advisory_ids.iter().find(|id| !is_allowed(id)) {
             Some(id) => Err(format!(
                 "The machine is affected by security advisory {id:?}, which the policy does not allow ({name})."
@@ -344,7 +345,7 @@ impl BootInfo {
             let Some(accepted) = policy.get(&name).and_then(Value::as_array) else {
                 continue;
             };
-            let is_same = |one: &&Value| one.as_str().is_some_and(|one| plain(one) == plain(value));
+            let is_same = |one: &&Value| one.as_str().is_some_and(|candidate| plain(candidate) == plain(value));
             let spelled = accepted.iter().find(is_same).cloned();
             claims.insert(name, spelled.unwrap_or_else(|| plain(value).into()));
         }

@@ -109,8 +109,8 @@ impl ResultRecord {
 
     /// Returns the IDs of the reviewers that have approved.
     pub(crate) fn approvals(&self) -> impl Iterator<Item = &str> {
-        let approvals = self.decisions.iter().filter(|one| one.decision == Verdict::Approve);
-        approvals.map(|one| one.member_id.as_str())
+        let approvals = self.decisions.iter().filter(|entry| entry.decision == Verdict::Approve);
+        approvals.map(|approval| approval.member_id.as_str())
     }
 }
 

@@ -53,7 +53,7 @@ impl ResultRecord {
     /// Adds a reviewer's decision and updates the result's state. A single rejection is final.
     fn decide(&mut self, decision: Decision, terms: &ResultTerms) {
         self.decisions.push(decision);
-        self.state = if self.decisions.iter().any(|one| one.decision == Verdict::Reject) {
+        self.state = if self.decisions.iter().any(|entry| entry.decision == Verdict::Reject) {
             ResultState::Rejected
         } else if terms
             .reviewers
@@ -70,14 +70,14 @@ impl ResultRecord {
 
     /// Returns the part of a result's status that every member and user may see.
     fn status(&self, tx: &mut Tx, (contract, id): (&str, &str), terms: &ResultTerms) -> ResultStatus {
-        let rejected = self.decisions.iter().find(|one| one.decision == Verdict::Reject);
+        let rejected = self.decisions.iter().find(|entry| entry.decision == Verdict::Reject);
         ResultStatus {
             id: id.to_owned(),
             state: self.state,
             commitment: self.commitment.clone(),
             needs: terms.needed(),
             approvals: self.approvals().map(str::to_owned).collect(),
-            rejected_by: rejected.map(|one| one.member_id.clone()),
+            rejected_by: rejected.map(|rejection| rejection.member_id.clone()),
             name: None,
             description: None,
             salt: None,

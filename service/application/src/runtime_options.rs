@@ -274,7 +274,7 @@ fn document_obstacle(
     successors: &Successors,
 ) -> Result<Option<ApiError>> {
     let approvers = approvers_now(accepted, successors)?;
-    let is_approver = |member: &str| approvers.iter().any(|one| one.is_member(member));
+    let is_approver = |member: &str| approvers.iter().any(|approver| approver.is_member(member));
     unconfirmed_members::obstacle(tx, &format!("UserDocument {document}"), is_approver)
 }
 
@@ -294,7 +294,10 @@ fn approvers_consent(tx: &mut Tx, document: &str, option: &str, successors: &Suc
 /// its new ID, so the documents that it approved stay usable and it can still withdraw consent.
 fn approvers_now(accepted: &Value, successors: &Successors) -> Result<Vec<Principal>> {
     let mut approvers = stored_approvers(accepted)?;
-    for approver in approvers.iter_mut().filter(|one| one.kind == PrincipalKind::Member) {
+    for approver in approvers
+        .iter_mut()
+        .filter(|principal| principal.kind == PrincipalKind::Member)
+    {
         if let Some(id) = successors.get(&approver.id) {
             approver.id.clone_from(id);
         }

@@ -260,10 +260,10 @@ pub(crate) fn note_use(
         return Ok(());
     };
     let known = known(tx, contract)?;
-    if known.iter().any(|one| one.is(&release)) {
+    if known.iter().any(|existing| existing.is(&release)) {
         return Ok(());
     }
-    let is_of_known_line = known.iter().any(|one| one.is_of_line(&release));
+    let is_of_known_line = known.iter().any(|existing| existing.is_of_line(&release));
     if !is_by_maker && (!is_of_known_line || is_held(tx, contract)?) {
         return Ok(());
     }
@@ -411,7 +411,7 @@ fn was_current(tx: &mut Tx, contract: &str, software: &ProvenSoftware) -> Result
     Ok(software
         .release
         .as_ref()
-        .is_some_and(|release| known.iter().any(|one| one.is(release))))
+        .is_some_and(|release| known.iter().any(|existing| existing.is(release))))
 }
 
 impl SignedRelease {
@@ -528,7 +528,7 @@ impl Rules {
     /// Returns whether the software is withdrawn, either by its digest or through any signed version with the same
     /// digest.
     fn has_withdrawn(&self, software: &ProvenSoftware) -> bool {
-        let same = self.known.iter().filter(|one| one.digest == software.digest);
+        let same = self.known.iter().filter(|version| version.digest == software.digest);
         let releases: Vec<&SignedRelease> = software.release.iter().chain(same).collect();
         self.withdrawn.iter().any(|withdrawal| {
             withdrawal.digest.as_ref() == Some(&software.digest)

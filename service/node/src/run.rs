@@ -117,7 +117,7 @@ async fn run_async(mut config: Config, program: PathBuf) -> Result {
         .network
         .rpc_interfaces
         .iter()
-        .map(|one| Arc::new(HttpInterface::new(one)))
+        .map(|interface| Arc::new(HttpInterface::new(interface)))
         .collect();
     let metrics = Metrics::new(service.clone(), service.counters(), interfaces.clone(), clock::now);
     overview.store(Overview::of_service(service.clone(), metrics));
@@ -401,7 +401,9 @@ fn write_addresses(config: &Config) -> Result {
         return Ok(());
     };
     let interfaces = config.network.rpc_interfaces.iter();
-    let addresses: BTreeMap<_, _> = interfaces.map(|one| (&one.name, &one.address.bind)).collect();
+    let addresses: BTreeMap<_, _> = interfaces
+        .map(|interface| (&interface.name, &interface.address.bind))
+        .collect();
     files::write(
         "output_files.rpc_addresses_file",
         file,

@@ -94,7 +94,7 @@ impl Sealer {
         head: &mut State,
         secrets: &LedgerSecrets,
     ) -> Result<SealedBatch, LedgerError> {
-        let entries_len: usize = ordered.iter().map(|one| one.domains.entry_len()).sum();
+        let entries_len: usize = ordered.iter().map(|transaction| transaction.domains.entry_len()).sum();
         // Reserve room for the signature transaction, which includes the batch's Merkle leaves.
         let capacity = entries_len + size_of::<Digest>() * ordered.len() + 4096;
         let mut bytes = BatchContent::start(first, capacity);

@@ -242,7 +242,7 @@ impl<'a> Sequencer<'a> {
             rekeys,
             ..
         } = mem::take(&mut self.open);
-        let Some(first) = ordered.first().map(|one| one.tx_id) else {
+        let Some(first) = ordered.first().map(|transaction| transaction.tx_id) else {
             return Ok(());
         };
         let size = ordered.len();

@@ -54,7 +54,7 @@ async fn all_record_kinds_have_timestamps_and_authors() -> Result<()> {
             let seqno =
                 |change: &Value| -> Option<u64> { change["transactionId"].as_str()?.split_once('.')?.1.parse().ok() };
             assert!(
-                changes.iter().map(seqno).is_sorted_by(|one, other| one >= other),
+                changes.iter().map(seqno).is_sorted_by(|newer, other| newer >= other),
                 "{kind}: {changes:?}"
             );
             for change in &changes {

@@ -73,7 +73,7 @@ impl Crate {
 pub(super) fn write(kind: Binary, binary: &Path, images: &[Image], to: &Path, release: &Release) -> Result<()> {
     let (crates, mut graph) = crates(&tree(kind)?);
     let checksums = checksums(&std::fs::read_to_string(repository().join("Cargo.lock"))?);
-    let mut components: Vec<Json> = crates.values().map(|one| one.component(&checksums)).collect();
+    let mut components: Vec<Json> = crates.values().map(|krate| krate.component(&checksums)).collect();
     for (user, library) in bundled::all(kind, crates.values())? {
         graph
             .entry(user.map_or_else(|| BINARY.to_owned(), Crate::url))
@@ -90,8 +90,11 @@ pub(super) fn write(kind: Binary, binary: &Path, images: &[Image], to: &Path, re
         let packages = image
             .packages
             .iter()
-            .map(|one| (package_url(one), package_component(one)));
-        let wheels = image.wheels.iter().map(|one| (wheel_url(one), wheel_component(one)));
+            .map(|package| (package_url(package), package_component(package)));
+        let wheels = image
+            .wheels
+            .iter()
+            .map(|wheel| (wheel_url(wheel), wheel_component(wheel)));
         for (url, component) in packages.chain(wheels) {
             used.insert(url.clone());
             in_images.insert(url, component);
@@ -368,7 +371,7 @@ mod tests {
         let bindings = ["cryptoki-sys", "dirs-sys", "linux-raw-sys"];
         let users: BTreeSet<&str> = crates
             .values()
-            .map(|one| one.name.as_str())
+            .map(|krate| krate.name.as_str())
             .filter(|name| name.ends_with("-sys"))
             .collect();
         let listed = bundled::all(Binary::Full, crates.values()).unwrap();

@@ -20,7 +20,7 @@ fn d43_renewed_member_can_propose_and_report_shows_renewal() {
     let told = report
         .timeline
         .iter()
-        .find(|one| one.kind == Kind::KeyChange && one.title.contains("replaced"))
+        .find(|entry| entry.kind == Kind::KeyChange && entry.title.contains("replaced"))
         .unwrap();
     assert!(told.seqno < by.seqno && told.title.contains("“ada”"), "{told:?}");
     assert_eq!(
@@ -52,7 +52,10 @@ fn forged_certificate_renewal_is_reported() {
         let report = world.audit(&Rules::default());
         assert_eq!(report.verdict, Verdict::Contradicts, "{says}");
         assert!(
-            report.contradictions.iter().any(|one| one.what.contains(says)),
+            report
+                .contradictions
+                .iter()
+                .any(|contradiction| contradiction.what.contains(says)),
             "{says}: {:?}",
             report.contradictions
         );

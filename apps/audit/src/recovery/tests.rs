@@ -31,7 +31,7 @@ fn genuine_recovery_is_described_and_confirmed() {
     let steps: Vec<_> = report
         .timeline
         .iter()
-        .filter(|one| one.kind == Kind::Recovery)
+        .filter(|entry| entry.kind == Kind::Recovery)
         .collect();
     assert_eq!(steps.len(), 6);
     let member = &report.members[0].id[..12];
@@ -54,7 +54,7 @@ fn genuine_recovery_is_described_and_confirmed() {
         report
             .timeline
             .iter()
-            .any(|one| one.title.ends_with("proposed to open the service."))
+            .any(|entry| entry.title.ends_with("proposed to open the service."))
     );
 }
 
@@ -88,7 +88,10 @@ fn forged_recovery_is_reported() {
         let report = recovered(steps);
         assert_eq!(report.verdict, Verdict::Contradicts, "{says}");
         assert!(
-            report.contradictions.iter().any(|one| one.what.contains(says)),
+            report
+                .contradictions
+                .iter()
+                .any(|contradiction| contradiction.what.contains(says)),
             "{says}: {:?}",
             report.contradictions
         );
@@ -119,7 +122,7 @@ fn recovery_without_shares_or_vote_is_reported() {
         report
             .contradictions
             .iter()
-            .any(|one| one.what.contains(tables::SERVICE_INFO)),
+            .any(|contradiction| contradiction.what.contains(tables::SERVICE_INFO)),
         "{:?}",
         report.contradictions
     );

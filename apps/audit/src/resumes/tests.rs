@@ -31,7 +31,7 @@ fn restart_confirmation_is_listed_and_covers_prior_history() {
     let member = &report.members[0];
     let witness = member.witness.as_ref().unwrap();
     assert_eq!((witness.up_to, &witness.by), (last.seqno, &by.to_string()));
-    let told = report.timeline.iter().find(|one| one.seqno == by.seqno).unwrap();
+    let told = report.timeline.iter().find(|entry| entry.seqno == by.seqno).unwrap();
     let expected = format!(
         "“ada” ({}) confirmed that nothing it had seen was missing after the restart in {restart}.",
         &member.id[..12]
@@ -84,7 +84,10 @@ fn forged_restart_confirmation_is_reported() {
         let report = restarted(forged);
         assert_eq!(report.verdict, Verdict::Contradicts, "{says}");
         assert!(
-            report.contradictions.iter().any(|one| one.what.contains(says)),
+            report
+                .contradictions
+                .iter()
+                .any(|contradiction| contradiction.what.contains(says)),
             "{says}: {:?}",
             report.contradictions
         );
@@ -136,7 +139,7 @@ fn key_release_before_restart_confirmation_is_reported() {
         report
             .contradictions
             .iter()
-            .filter(|one| one.what == "key release to a clean room")
+            .filter(|contradiction| contradiction.what == "key release to a clean room")
             .count()
     };
     world.write_application(&release);

@@ -247,7 +247,7 @@ impl ColumnStatistics {
         if let Some((readings, written)) = self.numbers() {
             // If the number format is ambiguous, propose a range that covers both interpretations.
             let ranges = readings.iter().filter_map(|reading| reading.histogram.numbers());
-            let range = ranges.reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)));
+            let range = ranges.reduce(|merged, other| (merged.0.min(other.0), merged.1.max(other.1)));
             let (least, most) = range.ok_or(LeftOut::FewPeople)?;
             let outside = readings.iter().map(|reading| reading.histogram.outside((least, most)));
             let column = Column::Integer {

@@ -127,6 +127,6 @@ fn is_hexadecimal_id(text: &str) -> bool {
 /// Replaces each run of digits with a single zero, so that `P7` and `P123` have the same shape.
 fn shape(text: &str) -> Vec<char> {
     let mut shape: Vec<char> = text.chars().map(|c| if c.is_ascii_digit() { '0' } else { c }).collect();
-    shape.dedup_by(|one, other| *one == '0' && *other == '0');
+    shape.dedup_by(|current, other| *current == '0' && *other == '0');
     shape
 }

@@ -43,9 +43,11 @@ impl Annexes {
             service.changes(ChangeKind::AcceptedDocuments),
             service.changes(ChangeKind::AcceptedUserDocuments)
         );
-        let mut accepted: Vec<(TextKind, Change)> =
-            documents?.into_iter().map(|one| (TextKind::Document, one)).collect();
-        accepted.extend(of_users?.into_iter().map(|one| (TextKind::UserDocument, one)));
+        let mut accepted: Vec<(TextKind, Change)> = documents?
+            .into_iter()
+            .map(|entry| (TextKind::Document, entry))
+            .collect();
+        accepted.extend(of_users?.into_iter().map(|entry| (TextKind::UserDocument, entry)));
         let missing: Vec<&(TextKind, Change)> = {
             let mut known = self.0.lock();
             let url = service.connection().url();
@@ -60,7 +62,7 @@ impl Annexes {
                 // Refetch an annex that was cached before the service had indexed its acceptance time.
                 annex.is_some_and(|annex| annex.time.is_some() || change.time.is_none())
             };
-            accepted.iter().filter(|one| !is_known(one)).collect()
+            accepted.iter().filter(|entry| !is_known(entry)).collect()
         };
         for some in missing.chunks(AT_ONCE) {
             let read = some.iter().map(|(kind, change)| kind.read(service, &change.id));
@@ -85,7 +87,7 @@ impl Annexes {
             .filter(|annex| annex.contract == contract && !annex.has_own_part)
             .cloned()
             .collect();
-        annexes.sort_by(|one, other| (one.time, &one.id).cmp(&(other.time, &other.id)));
+        annexes.sort_by(|first, other| (first.time, &first.id).cmp(&(other.time, &other.id)));
         Ok(annexes)
     }
 }

@@ -282,7 +282,10 @@ async fn terms_html(now: &CurrentText, status: Option<&TermsStatus>, visit: &Pag
     } else {
         Vec::new()
     };
-    let privacy_budgets: Vec<&str> = tables.iter().map(|one| one.table.budget.as_str()).collect();
+    let privacy_budgets: Vec<&str> = tables
+        .iter()
+        .map(|description| description.table.budget.as_str())
+        .collect();
     Ok(terms::html(now.terms.as_ref(), status, &privacy_budgets, &visit.names)?)
 }
 
@@ -299,7 +302,7 @@ impl AgreedPolicy {
         Ok(has_policy.then(|| Self {
             html,
             next,
-            warnings: warnings.iter().map(|one| warning(one)).collect(),
+            warnings: warnings.iter().map(|message| warning(message)).collect(),
             is_for_simulation: is_virtual && policy::allows_any_program(&policy.present.claims),
             proposals: policy.present.proposal_ids,
         }))
@@ -350,7 +353,7 @@ pub(crate) fn signatures(
         }
     };
     let mut signatures: Vec<Signature> = now.votes.iter().flatten().map(signature).collect();
-    signatures.sort_by(|one, other| (!one.is_needed, &one.name).cmp(&(!other.is_needed, &other.name)));
+    signatures.sort_by(|first, other| (!first.is_needed, &first.name).cmp(&(!other.is_needed, &other.name)));
     signatures
 }
 

@@ -484,7 +484,7 @@ mod tests {
     fn unread_clauses_are_marked_in_full() {
         let text = |days: &str| json!(format!("1. Purpose\n2. Data stay {days} days.\n3. Law\n"));
         let known = identities(&text("30"));
-        let found = marked_where(&text("3"), |clause| !known.iter().any(|one| one == clause));
+        let found = marked_where(&text("3"), |clause| !known.iter().any(|identity| identity == clause));
         assert_eq!(found.changes, 1);
         assert!(
             found.html.0.contains("<ins>Data stay 3 days.</ins>"),
@@ -493,7 +493,7 @@ mod tests {
         );
         // Inserting a clause does not mark the later, renumbered clauses as new.
         let longer = json!("1. New\n2. Purpose\n3. Data stay 30 days.\n4. Law\n");
-        let found = marked_where(&longer, |clause| !known.iter().any(|one| one == clause));
+        let found = marked_where(&longer, |clause| !known.iter().any(|identity| identity == clause));
         assert_eq!(found.changes, 1);
     }
 

@@ -239,7 +239,7 @@ fn introduction(note: &str, changed: &[String], is_folded: bool) -> String {
 /// Returns, for each clause, whether it is initially expanded. This applies to changed clauses, their neighbours, the
 /// headings above them, and clauses with comments. If nothing changed, all clauses are expanded.
 fn open(shown: &[ShownClause], beside: &Beside) -> Vec<bool> {
-    let is_changed: Vec<bool> = shown.iter().map(|one| one.is_changed).collect();
+    let is_changed: Vec<bool> = shown.iter().map(|clause| clause.is_changed).collect();
     if !is_changed.contains(&true) {
         return vec![true; shown.len()];
     }
@@ -266,7 +266,7 @@ fn open(shown: &[ShownClause], beside: &Beside) -> Vec<bool> {
 /// Returns the HTML anchor ID of each clause. Removed clauses are numbered separately.
 fn ids(shown: &[ShownClause]) -> Vec<String> {
     let mut gone = 0;
-    let id = |one: &ShownClause| match one.at {
+    let id = |clause: &ShownClause| match clause.at {
         Some(at) => clause_id(at),
         None => {
             gone += 1;

@@ -128,7 +128,7 @@ pub(super) async fn listed(contract: &str, service: &Service) -> client::Result<
             id,
         })
         .collect();
-    listed.sort_by_key(|one| one.change.as_ref().and_then(transaction));
+    listed.sort_by_key(|comment| comment.change.as_ref().and_then(transaction));
     Ok(listed)
 }
 
@@ -143,16 +143,16 @@ pub(super) async fn read(
     visit: &PageContext,
 ) -> client::Result<Vec<ShownComment>> {
     let service = visit.service();
-    let documents = listed.iter().map(|one| service.member_document(&one.id));
+    let documents = listed.iter().map(|comment| service.member_document(&comment.id));
     let documents = documents.collect::<Vec<_>>();
-    let made = listed.iter().filter_map(|one| {
-        let change = one.change.as_ref()?;
+    let made = listed.iter().filter_map(|comment| {
+        let change = comment.change.as_ref()?;
         Some((change.by.as_deref()?, change.transaction_id.as_str()))
     });
     let (documents, authors) = tokio::join!(join_all(documents), Authors::of(visit, made));
     let latest = listed
         .last()
-        .and_then(|one| Some(one.change.as_ref()?.transaction_id.clone()));
+        .and_then(|comment| Some(comment.change.as_ref()?.transaction_id.clone()));
     let seen = latest.and_then(|latest| seen_before(now, &latest, visit));
     let mut comments = Vec::new();
     for (ListedComment { id, change }, document) in listed.into_iter().zip(documents) {

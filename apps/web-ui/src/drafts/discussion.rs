@@ -193,7 +193,7 @@ fn discussions(comments: Vec<ShownComment>, clauses: &[text_diff::Clause<'_>]) -
     let mut discussions: Vec<Discussion> = Vec::new();
     for comment in comments {
         let answered = comment.stored.to.as_ref().and_then(|to| {
-            let has_it = |discussion: &&mut Discussion| discussion.comments.iter().any(|one| one.id == *to);
+            let has_it = |discussion: &&mut Discussion| discussion.comments.iter().any(|parent| parent.id == *to);
             discussions.iter_mut().find(has_it)
         });
         match answered {
@@ -291,8 +291,8 @@ mod tests {
             ],
             &[],
         );
-        let ids = |one: &Discussion| one.comments.iter().map(|one| one.id.clone()).collect::<String>();
-        let found: Vec<(String, bool)> = found.iter().map(|one| (ids(one), one.is_settled)).collect();
+        let ids = |one: &Discussion| one.comments.iter().map(|entry| entry.id.clone()).collect::<String>();
+        let found: Vec<(String, bool)> = found.iter().map(|thread| (ids(thread), thread.is_settled)).collect();
         assert_eq!(found, [("acd".into(), false), ("be".into(), true), ("f".into(), false)]);
     }
 }

@@ -86,7 +86,7 @@ pub(crate) async fn show(kind: TextKind, visit: &PageContext, id: &str, why: Cli
     let written = made(last.by.as_ref().map(|by| by.id.as_str()), &last.version);
     let both = removed.iter().chain(&written);
     let authors = Authors::of(visit, both.map(|(by, at)| (by.as_str(), at.as_str()))).await;
-    let named = |one: &Option<(String, String)>| one.as_ref().map(|(by, at)| authors.get(by, at).to_owned());
+    let named = |change: &Option<(String, String)>| change.as_ref().map(|(by, at)| authors.get(by, at).to_owned());
     Ok(approval_page(
         StatusCode::OK,
         &DraftsRemovedPage {

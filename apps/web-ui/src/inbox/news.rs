@@ -35,10 +35,10 @@ struct NewsRow {
 /// Renders the news list, or an empty string if there is no news.
 pub(super) async fn section(site: &Site, service: &Service, names: &Names) -> Safe<String> {
     let mut news = site.agent().news().await;
-    news.retain(|one| !is_read(site, service, one));
+    news.retain(|item| !is_read(site, service, item));
     let more = news.len().saturating_sub(MAX_ROWS);
     news.truncate(MAX_ROWS);
-    let rows = news.iter().map(|one| row(one, service, names));
+    let rows = news.iter().map(|item| row(item, service, names));
     let section = Section {
         rows: join_all(rows.collect::<Vec<_>>()).await,
         more,

@@ -73,7 +73,7 @@ impl Users {
         people.sort_by_key(|person| std::cmp::Reverse(person.changed));
         let open = visible(invitations)?
             .into_iter()
-            .filter(|one| one.status != "Finalized")
+            .filter(|invitation| invitation.status != "Finalized")
             .map(Invited::from);
         Ok(Self::page(people, open.collect(), search))
     }
@@ -85,13 +85,13 @@ impl Users {
         let all = people.len();
         let found: Vec<Person> = people
             .into_iter()
-            .filter(|one| has(&one.name) || has(&one.id) || has(&one.sign_in))
+            .filter(|row| has(&row.name) || has(&row.id) || has(&row.sign_in))
             .collect();
         let count = found.len();
         let end = after.saturating_add(PAGE);
         let next = (end < count).then(|| format!("?find={}&after={end}#users", segment(&find)));
-        invitations.retain(|one| has(&one.claims) || has(&one.id));
-        invitations.sort_by_key(|one| !one.is_accepted);
+        invitations.retain(|invitation| has(&invitation.claims) || has(&invitation.id));
+        invitations.sort_by_key(|invitation| !invitation.is_accepted);
         let more_invitations = invitations.len().saturating_sub(PAGE);
         invitations.truncate(PAGE);
         let shown = found.into_iter().skip(after).take(PAGE).collect();
@@ -213,7 +213,7 @@ mod tests {
         let shown: Vec<_> = users
             .invitations
             .iter()
-            .map(|one| (one.id.as_str(), one.claims.as_str()))
+            .map(|row| (row.id.as_str(), row.claims.as_str()))
             .collect();
         assert_eq!(shown, [("b", "a@x, 5"), ("a", "a@x, 5")]);
     }

@@ -251,7 +251,10 @@ struct Terms {
 fn paired<T>(mut old: Vec<T>, new: Vec<T>, is_same: impl Fn(&T, &T) -> bool) -> Vec<(Option<T>, Option<T>)> {
     let mut pairs = Vec::new();
     for now in new {
-        let earlier = old.iter().position(|one| is_same(one, &now)).map(|at| old.remove(at));
+        let earlier = old
+            .iter()
+            .position(|candidate| is_same(candidate, &now))
+            .map(|at| old.remove(at));
         pairs.push((earlier, Some(now)));
     }
     pairs.extend(old.into_iter().map(|gone| (Some(gone), None)));

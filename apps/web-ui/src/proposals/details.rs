@@ -179,7 +179,7 @@ impl ProposalDetails {
                 is_needed: self
                     .deciders
                     .as_ref()
-                    .is_none_or(|deciders| deciders.iter().any(|one| one == id)),
+                    .is_none_or(|deciders| deciders.iter().any(|decider| decider == id)),
             });
         }
         let missing = self.missing().unwrap_or_default().into_iter();
@@ -255,7 +255,7 @@ impl ProposalDetails {
         let unknown = self
             .personal
             .iter()
-            .find(|one| one.state != PersonalValueState::Verified)?;
+            .find(|value| value.state != PersonalValueState::Verified)?;
         let name = format!("{} of {} {}", unknown.field, unknown.kind, unknown.id);
         Some(match unknown.state {
             PersonalValueState::Forged => {
@@ -313,7 +313,7 @@ pub(crate) mod tests {
         let voters = details(&json!([]), &effect, &ballots).voters();
         let shown: Vec<_> = voters
             .iter()
-            .map(|one| (&*one.id, one.vote, one.time, one.reason.as_deref()))
+            .map(|voter| (&*voter.id, voter.vote, voter.time, voter.reason.as_deref()))
             .collect();
         assert_eq!(
             shown,
@@ -330,7 +330,10 @@ pub(crate) mod tests {
         let mut between_two = details(&json!([]), &json!({}), &[("a", "accept", None), ("c", "accept", None)]);
         between_two.deciders = Some(vec!["a".into(), "b".into()]);
         let voters = between_two.voters();
-        let needed: Vec<_> = voters.iter().map(|one| (&*one.id, one.vote, one.is_needed)).collect();
+        let needed: Vec<_> = voters
+            .iter()
+            .map(|voter| (&*voter.id, voter.vote, voter.is_needed))
+            .collect();
         assert_eq!(
             needed,
             [("a", Some(true), true), ("c", Some(true), false), ("b", None, true)]

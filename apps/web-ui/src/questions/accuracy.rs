@@ -67,7 +67,10 @@ impl AccuracyFacts {
                 ),
             },
         };
-        let tables: BTreeMap<&str, &Table> = tables.iter().map(|one| (one.name.as_str(), &one.table)).collect();
+        let tables: BTreeMap<&str, &Table> = tables
+            .iter()
+            .map(|described| (described.name.as_str(), &described.table))
+            .collect();
         Self {
             margin,
             row_cuts: analysis.source().row_cuts(|name| tables.get(name).copied()).warning(),

@@ -32,7 +32,7 @@ impl Agreement {
         let undecided = undecided(context.service(), &document).await?;
         let is_other = |approver: &&Approver| context.session.member_id() != Some(&approver.id);
         let names = undecided.iter().filter(is_other);
-        let names: Vec<String> = names.map(|one| context.names.of(&one.id).to_owned()).collect();
+        let names: Vec<String> = names.map(|pending| context.names.of(&pending.id).to_owned()).collect();
         Ok(Self {
             state: document.state,
             undecided: first_names(&names, "/ui/members"),

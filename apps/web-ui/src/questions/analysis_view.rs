@@ -97,7 +97,7 @@ pub(super) async fn budgets(visit: &PageContext, contract: &str) -> Result<Budge
         catalog::all_tables(service, contract)
     );
     let tables = tables?;
-    let privacy_budgets: Vec<&str> = tables.iter().map(|one| one.table.budget.as_str()).collect();
+    let privacy_budgets: Vec<&str> = tables.iter().map(|described| described.table.budget.as_str()).collect();
     Ok(Budgets::new(
         or_nothing(budgets)?,
         &privacy_budgets,
@@ -206,7 +206,7 @@ pub(super) fn parse(field: &str) -> Result<Analysis> {
 /// Returns a 404 refusal if the document is not an approved analysis of this contract.
 pub(super) async fn approved(visit: &PageContext, contract: &str, document: &str) -> Result<Approved> {
     let all = catalog::analyses(visit.service(), contract).await?;
-    all.into_iter().find(|one| one.document == document).ok_or_else(|| {
+    all.into_iter().find(|entry| entry.document == document).ok_or_else(|| {
         let why = "The analysis has not been approved yet, or it belongs to a different contract.";
         Refusal::new(http::StatusCode::NOT_FOUND, "Analysis not found.", why)
     })

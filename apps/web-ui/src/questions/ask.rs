@@ -152,7 +152,7 @@ impl<'a> AskPage<'a> {
         );
         let consent = consent?;
         let me = visit.session.member_id();
-        let has_stopped = |id: &str| consent.disabled_by.iter().any(|one| one == id);
+        let has_stopped = |id: &str| consent.disabled_by.iter().any(|member| member == id);
         let budgets = analysis_view::budgets(visit, contract).await?;
         let reviewers = analysis_view::reviewers(visit, contract).await?;
         let reviewers: Vec<String> = reviewers.iter().map(|id| visit.names.of(id).to_owned()).collect();

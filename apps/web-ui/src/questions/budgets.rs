@@ -64,8 +64,8 @@ impl Budgets {
         let all = budgets.into_iter().map(|status| Budget::new(status, privacy_budgets));
         let mut all: Vec<Budget> = all.collect();
         for question in questions {
-            let document = approved.iter().find(|one| one.document == question.analysis);
-            let amounts = document.map(|one| &one.analysis.amounts);
+            let document = approved.iter().find(|entry| entry.document == question.analysis);
+            let amounts = document.map(|entry| &entry.analysis.amounts);
             for (name, amount) in amounts.into_iter().flatten() {
                 let Some(budget) = all.iter_mut().find(|budget| budget.name == *name) else {
                     continue;

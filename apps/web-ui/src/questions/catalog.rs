@@ -106,7 +106,7 @@ pub(super) async fn all_tables(service: &Service, contract: &str) -> client::Res
             });
         }
     }
-    found.sort_by(|one, other| one.name.cmp(&other.name));
+    found.sort_by(|first, other| first.name.cmp(&other.name));
     Ok(found)
 }
 
@@ -114,7 +114,7 @@ pub(super) async fn all_tables(service: &Service, contract: &str) -> client::Res
 pub(super) async fn analyses(service: &Service, contract: &str) -> client::Result<Vec<Approved>> {
     let mut found = Vec::new();
     let mut all = agreed(service, contract).await?;
-    all.sort_by(|one, other| (other.time, &other.document.id).cmp(&(one.time, &one.document.id)));
+    all.sort_by(|first, other| (other.time, &other.document.id).cmp(&(first.time, &first.document.id)));
     for agreed in all {
         if let Some(analysis) = Analysis::of(&agreed.document.data) {
             found.push(Approved {

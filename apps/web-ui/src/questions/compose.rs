@@ -184,14 +184,22 @@ fn condition(draft: &mut Draft, choices: &Choices, number: usize, source: Source
     match source.range() {
         ValueRange::Text { choices: all } => {
             let field = format!("value{number}");
-            let mut some: Vec<String> = all.iter().filter(|one| choices.has(&field, one)).cloned().collect();
+            let mut some: Vec<String> = all
+                .iter()
+                .filter(|choice| choices.has(&field, choice))
+                .cloned()
+                .collect();
             if some.is_empty() {
                 some = all;
             }
             if is_open {
                 return Ok(draft.open(name, &ValueRange::Text { choices: some }));
             }
-            Ok(some.iter().map(|one| quoted(one)).collect::<Vec<_>>().join(" or "))
+            Ok(some
+                .iter()
+                .map(|choice| quoted(choice))
+                .collect::<Vec<_>>()
+                .join(" or "))
         }
         all @ (ValueRange::Integer { .. } | ValueRange::Date { .. }) => {
             let (least, most) = all.ends();

@@ -44,7 +44,7 @@ async fn summary(service: &Service, item: &InboxItem, asked: &BTreeMap<&str, Ask
     let contract = item.contract.as_deref().filter(|_| is_result(item))?;
     let (questions, approved) = asked.get(contract)?;
     let question = questions.iter().find(|question| question.id == item.id)?;
-    let approved = approved.iter().find(|one| one.document == question.analysis)?;
+    let approved = approved.iter().find(|entry| entry.document == question.analysis)?;
     Some(approved.analysis.rich_summary(&question.parameters))
 }
 

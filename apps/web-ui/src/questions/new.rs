@@ -186,14 +186,14 @@ impl Made {
         let approvers = approvers?;
         let me = visit.session.member_id();
         let is_me = |id: &str| me == Some(id);
-        let others = approvers.iter().filter(|one| !is_me(&one.id));
-        let others: Vec<String> = others.map(|one| visit.names.of(&one.id).to_owned()).collect();
+        let others = approvers.iter().filter(|approver| !is_me(&approver.id));
+        let others: Vec<String> = others.map(|approver| visit.names.of(&approver.id).to_owned()).collect();
         Ok(Self {
             sentence: analysis.sentence(&serde_json::Map::new()),
             shown: shown?,
             json: data.to_string(),
             name: name?,
-            decides: approvers.iter().any(|one| is_me(&one.id)),
+            decides: approvers.iter().any(|approver| is_me(&approver.id)),
             others: first_names(&others, "/ui/members"),
             is_for_several: crate::user::present().is_some(),
         })
@@ -240,7 +240,7 @@ impl Gaps {
                 .iter()
                 .map(|table| Tick {
                     value: table.name.clone(),
-                    is_on: chosen.iter().any(|one| one.name == table.name),
+                    is_on: chosen.iter().any(|selected| selected.name == table.name),
                 })
                 .collect(),
             link: has_several.then(|| select("join", "People to count", &link, choices.one("join"))),
@@ -365,7 +365,7 @@ fn groupings(choices: &Choices, sources: &[Source<'_>], chosen: &[&Described], t
     let mut names = columns(sources, "no grouping", |_| true);
     let has_all = choices.one("join") != "or" || chosen.len() < 2;
     // Grouping by presence in a table is pointless if every counted person must be in that table.
-    let is_open = |table: &&Described| !has_all || chosen.iter().all(|one| one.name != table.name);
+    let is_open = |table: &&Described| !has_all || chosen.iter().all(|selected| selected.name != table.name);
     let others = tables.iter().filter(is_open);
     names.extend(others.map(|table| Choice::new(&table.name, format!("in {} or not", table.name))));
     names.push(Choice::new(ASKER, "a column chosen when asking"));
@@ -434,7 +434,7 @@ pub(super) async fn propose(visit: PageContext, Path(contract): Path<String>, Fo
         let decides = |id: &String| {
             approvers
                 .iter()
-                .any(|one| one.kind == ApproverKind::Member && one.id == *id)
+                .any(|approver| approver.kind == ApproverKind::Member && approver.id == *id)
         };
         if me.as_ref().is_some_and(decides) {
             // The proposal exists even if this approval fails. Its page then prompts for the approval.

@@ -46,7 +46,7 @@ impl Choices {
     }
 
     pub(super) fn has(&self, name: &str, value: &str) -> bool {
-        self.all(name).any(|one| one == value)
+        self.all(name).any(|selected| selected == value)
     }
 
     /// Returns a field's value, or the default `usual` if it is empty.

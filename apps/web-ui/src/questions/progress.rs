@@ -64,7 +64,7 @@ impl ShownQuestion {
         results: &[CleanRoomResult],
         terms: &ResultTerms,
     ) -> Self {
-        let analysis = approved.iter().find(|one| one.document == question.analysis);
+        let analysis = approved.iter().find(|entry| entry.document == question.analysis);
         let result = results.iter().find(|result| result.id == question.id);
         let state = match (question.state, result) {
             (QuestionState::Answered, Some(result)) => decided(view, result, terms),
@@ -78,7 +78,7 @@ impl ShownQuestion {
         Self {
             sentence: analysis.map_or_else(
                 || sentence(question, None).html(),
-                |one| one.analysis.summary(&question.parameters),
+                |entry| entry.analysis.summary(&question.parameters),
             ),
             address: question_address(view.contract, &question.id),
             state: Safe(state),
@@ -164,8 +164,8 @@ async fn is_consent_withdrawn(service: &Service, contract: &str, question: &Ques
         super::catalog::analyses(service, contract),
         super::catalog::tables(service, contract)
     )?;
-    let analysis = approved.iter().find(|one| one.document == question.analysis);
-    let names = analysis.map(|one| one.analysis.source().tables_of_question(&question.parameters));
+    let analysis = approved.iter().find(|entry| entry.document == question.analysis);
+    let names = analysis.map(|entry| entry.analysis.source().tables_of_question(&question.parameters));
     let names = names.unwrap_or_default();
     let is_taken_back = tables
         .iter()
@@ -186,8 +186,8 @@ pub(super) async fn show(visit: PageContext, Path((contract, id)): Path<(String,
         return Ok(lead_to(&result_address(&contract, &id)));
     }
     let approved = super::catalog::analyses(visit.service(), &contract).await?;
-    let analysis = approved.iter().find(|one| one.document == question.analysis);
-    let words = analysis.map(|one| one.analysis.words(&question.parameters));
+    let analysis = approved.iter().find(|entry| entry.document == question.analysis);
+    let words = analysis.map(|entry| entry.analysis.words(&question.parameters));
     Ok(page(&QuestionPage {
         frame: visit.frame(Section::Contracts),
         contract: &contract,
@@ -265,10 +265,10 @@ pub(crate) async fn answered(context: &PartContext, contract: &str, id: &str) ->
         return Ok(None);
     };
     let approved = approved?;
-    let analysis = approved.iter().find(|one| one.document == question.analysis);
-    let words = analysis.map(|one| one.analysis.words(&question.parameters));
+    let analysis = approved.iter().find(|entry| entry.document == question.analysis);
+    let words = analysis.map(|entry| entry.analysis.words(&question.parameters));
     Ok(Some(Answered {
-        sentence: sentence(&question, analysis.map(|one| &one.analysis)),
+        sentence: sentence(&question, analysis.map(|entry| &entry.analysis)),
         title: words.unwrap_or_else(|| question.analysis.clone()),
         asked: analysis_with_values(&question),
         asker: context.names.of(&question.by).to_owned(),
@@ -279,7 +279,7 @@ pub(crate) async fn answered(context: &PartContext, contract: &str, id: &str) ->
 
 /// Sorts questions newest first.
 pub(super) fn latest_first(questions: &mut [Question]) {
-    questions.sort_by(|one, other| (&other.time, &one.id).cmp(&(&one.time, &other.id)));
+    questions.sort_by(|first, other| (&other.time, &first.id).cmp(&(&first.time, &other.id)));
 }
 
 #[cfg(test)]

@@ -43,7 +43,7 @@ pub(crate) const DELEGATIONS: [Delegation; 4] = [
 
 impl Settings {
     pub(super) async fn of(service: &Service) -> client::Result<Self> {
-        let delegations = join_all(DELEGATIONS.map(|one| if_enabled(service, one)));
+        let delegations = join_all(DELEGATIONS.map(|delegation| if_enabled(service, delegation)));
         let (info, delegations) = tokio::join!(service.service_info(), delegations);
         let enabled = delegations.into_iter().filter_map(Result::transpose);
         Ok(Self {

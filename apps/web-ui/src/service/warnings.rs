@@ -127,7 +127,7 @@ mod tests {
             name: "https://a".into(),
             keys: keys.iter().map(|key| (*key).to_owned()).collect(),
             is_fetched: true,
-            audiences: audiences.iter().map(|one| (*one).to_owned()).collect(),
+            audiences: audiences.iter().map(|audience| (*audience).to_owned()).collect(),
         };
         let warnings = |issuer| warnings(&[], 2, &issuers(vec![issuer])).matches("#issuers").count();
         assert_eq!(

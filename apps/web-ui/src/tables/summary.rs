@@ -72,7 +72,7 @@ fn values(column: &Column) -> String {
             let mut named: Vec<String> = choices
                 .iter()
                 .take(MAX_NAMED)
-                .map(|one| format!("<bdi>{}</bdi>", escape(one)))
+                .map(|choice| format!("<bdi>{}</bdi>", escape(choice)))
                 .collect();
             let more = choices.len() - named.len();
             if more > 0 {

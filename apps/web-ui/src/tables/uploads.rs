@@ -113,10 +113,10 @@ impl WaitingFiles {
     /// Returns 503 if there are too many pending uploads across all users.
     fn add(&self, file: WaitingFile) -> Result<Arc<WaitingFile>> {
         let mut all = self.files.lock();
-        all.retain(|one| one.used.lock().elapsed() < MAX_IDLE);
-        let own = all.iter().filter(|one| one.person == file.person).count();
+        all.retain(|upload| upload.used.lock().elapsed() < MAX_IDLE);
+        let own = all.iter().filter(|upload| upload.person == file.person).count();
         if own >= MAX_OF_PERSON
-            && let Some(oldest) = all.iter().position(|one| one.person == file.person)
+            && let Some(oldest) = all.iter().position(|upload| upload.person == file.person)
         {
             all.remove(oldest);
         }
@@ -138,7 +138,7 @@ impl WaitingFiles {
     /// Returns 404 if the upload has already been signed or discarded.
     pub(super) fn get(&self, contract: &str, id: &str) -> Result<Arc<WaitingFile>> {
         let all = self.files.lock();
-        let found = all.iter().find(|one| one.id == id && one.contract == contract);
+        let found = all.iter().find(|upload| upload.id == id && upload.contract == contract);
         let found = found.ok_or_else(|| {
             let why = "Uploads are removed when you sign them, after two hours of inactivity, or when the web UI \
                  restarts. Upload the file again from the contract page.";
@@ -153,13 +153,14 @@ impl WaitingFiles {
         let reader = reader();
         let all = self.files.lock();
         let own = all.iter().rev();
-        let own =
-            own.filter(|one| one.contract == contract && one.person == reader && one.used.lock().elapsed() < MAX_IDLE);
+        let own = own.filter(|upload| {
+            upload.contract == contract && upload.person == reader && upload.used.lock().elapsed() < MAX_IDLE
+        });
         own.cloned().collect()
     }
 
     pub(super) fn remove(&self, id: &str) {
-        self.files.lock().retain(|one| one.id != id);
+        self.files.lock().retain(|upload| upload.id != id);
     }
 
     /// Receives the file from a multipart form. The contents are encrypted before they reach the disk.
@@ -331,7 +332,11 @@ pub(super) mod tests {
         let count = || fs::read_dir(directory.path()).unwrap().count();
         assert_eq!(count(), MAX_OF_PERSON);
         assert!(files.get("trial", "1").is_err() && files.get("other", "5").is_err());
-        let begun: Vec<String> = files.of_reader("trial").iter().map(|one| one.id.clone()).collect();
+        let begun: Vec<String> = files
+            .of_reader("trial")
+            .iter()
+            .map(|upload| upload.id.clone())
+            .collect();
         assert_eq!(begun, ["5", "4", "3", "2"]);
         assert!(files.of_reader("other").is_empty());
         let last = files.get("trial", "5").unwrap();

@@ -30,8 +30,8 @@ fn with_policy(claims: Value) -> ServiceState {
 fn found(state: &ServiceState, actions: &[Action], severity: Severity) -> String {
     let findings = state.check(actions).into_iter();
     let texts: Vec<String> = findings
-        .filter(|one| one.severity == severity)
-        .map(|one| one.text)
+        .filter(|finding| finding.severity == severity)
+        .map(|finding| finding.text)
         .collect();
     texts.join("\n")
 }

@@ -204,7 +204,7 @@ impl Plan {
             entries.push(contracts::of_contract(contract, wanted, present));
             let options = OPTIONS
                 .iter()
-                .filter(|option| contract.options.iter().any(|one| one == *option));
+                .filter(|option| contract.options.iter().any(|listed_option| listed_option == *option));
             entries.extend(options.map(|option| contracts::of_option(option, &contract.id, present)));
         }
         entries.extend(
@@ -519,7 +519,7 @@ fn known_keys(issuer: &str, present: &Present) -> BTreeSet<(String, String)> {
 fn unnamed(wanted: &Consortium, present: &Present) -> Vec<(EntryKind, String)> {
     let mut unnamed = Vec::new();
     for member in &present.members {
-        if !wanted.members.iter().any(|one| one.id == member.id) {
+        if !wanted.members.iter().any(|listed| listed.id == member.id) {
             let name = member.name().unwrap_or(&member.id);
             unnamed.push((EntryKind::Member, name.to_owned()));
         }

@@ -107,9 +107,9 @@ fn check_signature(signature: Node<'_, '_>, signed: &str) -> Result<(), String> 
     let values = |name: &'static str| {
         let found = signature
             .descendants()
-            .filter(move |one| one.has_tag_name((SIGNATURES, name)));
-        found.map(move |one| {
-            let text: String = one.text().unwrap_or_default().split_ascii_whitespace().collect();
+            .filter(move |node| node.has_tag_name((SIGNATURES, name)));
+        found.map(move |node| {
+            let text: String = node.text().unwrap_or_default().split_ascii_whitespace().collect();
             BASE64_STANDARD.decode(text).map_err(|why| format!("{name}: {why}"))
         })
     };
@@ -128,9 +128,9 @@ fn check_signature(signature: Node<'_, '_>, signed: &str) -> Result<(), String> 
 fn read(canonical: &str) -> Option<References> {
     let document = Document::parse(canonical).ok()?;
     let elements = || document.root_element().descendants().filter(Node::is_element);
-    let about = elements().find(|one| one.tag_name().name() == "Meta")?;
+    let about = elements().find(|node| node.tag_name().name() == "Meta")?;
     let mut measurements = BTreeMap::new();
-    for resource in elements().filter(|one| one.attribute("type") == Some("Measurement")) {
+    for resource in elements().filter(|node| node.attribute("type") == Some("Measurement")) {
         if resource.attribute("active")? == "False" {
             continue;
         }

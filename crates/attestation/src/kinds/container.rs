@@ -194,10 +194,13 @@ impl ParsedEvidence for Caci {
         }
         let claims = of_snp(&snp, uvm.as_ref());
         let bound = Bound::ReportData(hex::encode(snp.report.report_data()));
-        let statements: Vec<Digest> = [Some(snp.report.statement()), uvm.as_ref().map(|one| one.statement)]
-            .into_iter()
-            .flatten()
-            .collect();
+        let statements: Vec<Digest> = [
+            Some(snp.report.statement()),
+            uvm.as_ref().map(|endorsement| endorsement.statement),
+        ]
+        .into_iter()
+        .flatten()
+        .collect();
         Ok(Proven {
             snp: Some(snp),
             uvm,
@@ -251,7 +254,7 @@ pub fn of_snp(verified: &snp::Verified, endorsement: Option<&uvm::Endorsement>) 
     claims.insert(CONTAINER_REPORT_KNOWN.to_owned(), report.has_known_version().into());
     for (name, value) in endorsement
         .iter()
-        .flat_map(|one| [("did", &one.did), ("feed", &one.feed), ("svn", &one.svn)])
+        .flat_map(|endorsed| [("did", &endorsed.did), ("feed", &endorsed.feed), ("svn", &endorsed.svn)])
     {
         claims.insert(format!("uvm_endorsements-{name}"), value.as_str().into());
     }

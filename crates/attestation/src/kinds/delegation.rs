@@ -135,10 +135,12 @@ impl EvidenceKind {
                 (voted, named) if voted == named => Some(Value::from(voted)),
                 (voted, named) => Some(format!("{voted} {named}").into()),
             };
-            let pairs = voted.iter().flat_map(|one| named.iter().map(move |other| (one, other)));
+            let pairs = voted
+                .iter()
+                .flat_map(|voted_value| named.iter().map(move |other| (voted_value, other)));
             return pairs.filter_map(|(one, other)| both(one, other)).collect();
         }
-        let is_voted = |value: &Value| voted.iter().any(|one| is_identical(one, value));
+        let is_voted = |value: &Value| voted.iter().any(|voted_value| is_identical(voted_value, value));
         named.into_iter().filter(is_voted).collect()
     }
 }

@@ -139,7 +139,7 @@ fn find(bytes: &[u8]) -> Option<Found> {
     }
     let certificates = object
         .filter(|_| is_bare_report(&inner))
-        .map(|one| certificates_of(&one))?;
+        .map(|value| certificates_of(&value))?;
     (!certificates.is_empty()).then(|| Found::Parsed(certified(&inner, chain_of(certificates))))
 }
 
@@ -232,7 +232,7 @@ fn member(object: Map<String, Value>) -> Option<Vec<u8>> {
     collect(&object.into(), &mut found);
     let place = |bytes: &Vec<u8>| {
         let kind = kind_of(bytes).map(|(kind, _)| kind);
-        kind.and_then(|kind| KINDS.iter().position(|one| *one == kind))
+        kind.and_then(|kind| KINDS.iter().position(|candidate| *candidate == kind))
     };
     let of_kind = found.iter().filter_map(|bytes| Some((place(bytes)?, bytes)));
     let first = of_kind.min_by_key(|(place, _)| *place).map(|(_, bytes)| bytes);
@@ -294,7 +294,7 @@ fn certificates_in(file: &[u8]) -> crypto::Result<Vec<Certificate>> {
     }
     match encoding::decoded(&text) {
         Some(inner) => certificates_in(&inner),
-        None => Ok(object(file).map(|one| certificates_of(&one)).unwrap_or_default()),
+        None => Ok(object(file).map(|value| certificates_of(&value)).unwrap_or_default()),
     }
 }
 
@@ -314,12 +314,12 @@ fn certificates_in_der(mut bytes: &[u8]) -> crypto::Result<Vec<Certificate>> {
 /// Sorts certificates from the device to the root. If they do not form a single chain, their order is unchanged.
 fn sorted(certificates: Vec<Certificate>) -> Vec<Certificate> {
     let is_issuer = |issuer: &Certificate, of: &Certificate| issuer != of && of.verify_peer(issuer).is_ok();
-    let has_issued = |one: &Certificate| certificates.iter().any(|other| is_issuer(one, other));
-    let mut next = certificates.iter().find(|one| !has_issued(one));
+    let has_issued = |candidate: &Certificate| certificates.iter().any(|other| is_issuer(candidate, other));
+    let mut next = certificates.iter().find(|candidate| !has_issued(candidate));
     let mut chain = Vec::new();
     while let Some(certificate) = next.filter(|_| chain.len() < certificates.len()) {
         chain.push(certificate.clone());
-        next = certificates.iter().find(|one| is_issuer(one, certificate));
+        next = certificates.iter().find(|candidate| is_issuer(candidate, certificate));
     }
     if chain.len() == certificates.len() {
         chain

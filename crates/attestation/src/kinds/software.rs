@@ -149,7 +149,10 @@ impl EvidenceKind {
 
 /// Formats the value of a ledgers claim as a space-separated list of names.
 pub(crate) fn ledgers(registrations: &[Registration]) -> String {
-    let names: Vec<&str> = registrations.iter().map(|one| one.ledger.as_str()).collect();
+    let names: Vec<&str> = registrations
+        .iter()
+        .map(|registration| registration.ledger.as_str())
+        .collect();
     names.join(" ")
 }
 

@@ -147,7 +147,7 @@ fn host_of(uri: &str) -> Option<&str> {
     let authority = rest.split(['/', '?', '#']).next()?;
     let host = authority.rsplit('@').next()?;
     let host = host.split(':').next()?;
-    let is_name = host.contains(|one: char| one.is_ascii_alphabetic());
+    let is_name = host.contains(|character: char| character.is_ascii_alphabetic());
     (is_name && !host.starts_with('[')).then_some(host)
 }
 

@@ -20,8 +20,8 @@ type Valid = BTreeMap<String, BTreeSet<String>>;
 /// own extensions are ignored (RFC 5280 section 6.1.1).
 pub(super) fn check(path: &[X509Certificate<'_>]) -> Result<(), Reason> {
     let below = path.split_last().map_or(path, |(_, below)| below);
-    let is_required = |one: &X509Certificate<'_>| {
-        constraints(one).is_some_and(|constraints| constraints.require_explicit_policy.is_some())
+    let is_required = |certificate: &X509Certificate<'_>| {
+        constraints(certificate).is_some_and(|constraints| constraints.require_explicit_policy.is_some())
     };
     if !below.iter().any(is_required) {
         return Ok(());
@@ -153,7 +153,7 @@ fn find<'a, T>(certificate: &'a X509Certificate<'a>, read: impl Fn(&'a ParsedExt
 fn policies(certificate: &X509Certificate<'_>) -> BTreeSet<String> {
     let found = find(certificate, |extension| match extension {
         ParsedExtension::CertificatePolicies(found) => {
-            Some(found.iter().map(|one| one.policy_id.to_id_string()).collect())
+            Some(found.iter().map(|policy| policy.policy_id.to_id_string()).collect())
         }
         _ => None,
     });

@@ -58,8 +58,8 @@ impl Authority {
 
     /// Returns a DER-encoded certificate revocation list issued at `now`.
     pub(super) fn revocation_list(&self, revoked: &[&Self], now: OffsetDateTime) -> Result<Vec<u8>> {
-        let revoked = revoked.iter().map(|one| RevokedCertParams {
-            serial_number: one
+        let revoked = revoked.iter().map(|authority| RevokedCertParams {
+            serial_number: authority
                 .params
                 .serial_number
                 .clone()

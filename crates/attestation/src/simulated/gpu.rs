@@ -46,7 +46,9 @@ impl Gpu {
         let root = Authority::root(Curve::P384, "Simulated Device Identity CA", from)?;
         let identity = root.issue("SIM100 A01 GSP BROM", true, &[])?;
         let device = identity.issue("SIM100 A01 GSP FMC LF", false, &[(FIRMWARE, firmware.to_vec())])?;
-        let chain = [&device, &identity, &root].map(|one| one.certificate.to_pem()).concat();
+        let chain = [&device, &identity, &root]
+            .map(|authority| authority.certificate.to_pem())
+            .concat();
         let publisher = root.issue("Simulated Reference Values", false, &[])?;
         Ok(Self {
             publisher,
@@ -99,8 +101,8 @@ impl Gpu {
             format!(" xmlns=\"{tags}\" xmlns:ds=\"{SIGNATURES}\" xmlns:ns2=\"{HASHES}\" xmlns:ns3=\"{OPAQUE_DATA}\"");
         let signed = signed_info(&namespaces, &format!("{body}{end}"));
         let signature = self.publisher.key.sign(signed.as_bytes()).map_err(failed)?;
-        let certificates = [&self.publisher, &self.root].map(|one| {
-            let der = BASE64_STANDARD.encode(one.certificate.der());
+        let certificates = [&self.publisher, &self.root].map(|authority| {
+            let der = BASE64_STANDARD.encode(authority.certificate.der());
             format!("<ds:X509Certificate>{der}</ds:X509Certificate>")
         });
         Ok(format!(

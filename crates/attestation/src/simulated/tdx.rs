@@ -74,7 +74,10 @@ impl TdxMachine {
         let signer = root.issue("Simulated SGX TCB Signing", false, &[])?;
         let revoked: &[&Authority] = if judgement.is_revoked { &[&processor] } else { &[] };
         let chain = |certificates: &[&Authority]| -> String {
-            certificates.iter().map(|one| one.certificate.to_pem()).collect()
+            certificates
+                .iter()
+                .map(|authority| authority.certificate.to_pem())
+                .collect()
         };
         let signers = chain(&[&signer, &root]);
         let tcb_info = tcb_info(now, judgement)?;

@@ -109,7 +109,7 @@ impl Publisher {
 
     /// Returns the certificate chain, starting with the signer's certificate.
     pub(crate) fn chain(&self) -> Value {
-        let chain = [&self.signer, &self.root].map(|one| Value::Bytes(one.certificate.der().to_vec()));
+        let chain = [&self.signer, &self.root].map(|authority| Value::Bytes(authority.certificate.der().to_vec()));
         Value::Array(chain.to_vec())
     }
 

@@ -235,7 +235,7 @@ fn check_names(chip: &Certificate, intermediate: &Certificate, root: &Certificat
     let expected =
         || format!("SEV-VCEK issued by SEV-{family} or SEV-VLEK issued by SEV-VLEK-{family}, under ARK-{family}");
     let reject = |found: String| Rejection::new(Check::ChainNames, expected(), found);
-    let names = [chip, intermediate, root].map(|one| common_name(one).unwrap_or_default());
+    let names = [chip, intermediate, root].map(|certificate| common_name(certificate).unwrap_or_default());
     let key = [ChipKey::Vcek, ChipKey::Vlek].into_iter().find(|key| {
         let (own, issuer) = key.common_names(family);
         names == [own, issuer, format!("ARK-{family}")]

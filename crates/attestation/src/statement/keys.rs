@@ -155,7 +155,12 @@ fn from_pem(text: &str) -> Vec<Found> {
         let key = PublicKey::from_pem(text).map(LedgerKey::of);
         return vec![key.map_err(|why| why.to_string())];
     }
-    let key = |one: &Certificate| one.public_key().map(LedgerKey::of).map_err(|why| why.to_string());
+    let key = |certificate: &Certificate| {
+        certificate
+            .public_key()
+            .map(LedgerKey::of)
+            .map_err(|why| why.to_string())
+    };
     certificates.iter().map(key).collect()
 }
 

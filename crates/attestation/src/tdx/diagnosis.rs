@@ -128,7 +128,7 @@ impl Parts<'_> {
         issued(root, root)?;
         [leaf, authority, root]
             .into_iter()
-            .try_for_each(|one| self.check_validity(one))
+            .try_for_each(|certificate| self.check_validity(certificate))
     }
 
     fn check_validity(&self, certificate: &Certificate) -> Result<(), String> {
@@ -236,7 +236,7 @@ fn check_list(der: &[u8], issuer: &Certificate, certificates: &[&Certificate]) -
         let parsed = path_validation::parse(certificate)?;
         let is_revoked = list
             .iter_revoked_certificates()
-            .any(|one| one.raw_serial() == parsed.raw_serial());
+            .any(|entry| entry.raw_serial() == parsed.raw_serial());
         if is_revoked {
             return Err(format!("{}, which has been revoked", certificate.subject()));
         }

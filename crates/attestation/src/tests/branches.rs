@@ -143,10 +143,10 @@ fn of_version_two(one: &Certificate, issuer: &SigningKey) -> Certificate {
     // DER allows a leading zero only if the integer would otherwise be negative.
     let signature: Vec<u8> = signature
         .iter()
-        .flat_map(|one| {
-            let significant = one[3..].iter().position(|byte| *byte != 0).unwrap() + 3;
-            let zero: &[u8] = if one[significant] >= 0x80 { &[0] } else { &[] };
-            let bytes = [zero, &one[significant..]].concat();
+        .flat_map(|encoded| {
+            let significant = encoded[3..].iter().position(|byte| *byte != 0).unwrap() + 3;
+            let zero: &[u8] = if encoded[significant] >= 0x80 { &[0] } else { &[] };
+            let bytes = [zero, &encoded[significant..]].concat();
             [&[2, u8::try_from(bytes.len()).unwrap()], &bytes[..]].concat()
         })
         .collect();

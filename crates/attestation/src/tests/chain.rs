@@ -20,7 +20,7 @@ fn ders(chain: &str) -> Vec<Vec<u8>> {
     crypto::certificates_from_pem(chain)
         .unwrap()
         .iter()
-        .map(|one| one.der().to_vec())
+        .map(|certificate| certificate.der().to_vec())
         .collect()
 }
 

@@ -244,7 +244,7 @@ fn ca_can_require_recognised_policies() {
         ));
         let issuer = upper.issue(with(certifier("issuer"), issuer));
         let signer = issuer.issue(with(named("signer"), signer_has));
-        let chain = [&signer, &issuer, &upper, &root].map(|one| &one.certificate);
+        let chain = [&signer, &issuer, &upper, &root].map(|ca| &ca.certificate);
         let found = check_path(chain).err();
         assert_eq!(found.is_none(), is_taken, "{what}: {found:?}");
     }

@@ -47,7 +47,7 @@ fn judge(case: &Value) -> Value {
     let report = device.parse().ok();
     let report = report.filter(|report| report.check_chain().and_then(|()| report.check_signature()).is_ok());
     let references = case["references"].as_array().unwrap().iter();
-    let references: Vec<_> = references.map(|one| References::verify(&text(one))).collect();
+    let references: Vec<_> = references.map(|document| References::verify(&text(document))).collect();
     let is_signed: Vec<bool> = references.iter().map(Result::is_ok).collect();
     let references: Vec<References> = references.into_iter().flatten().collect();
     let is_equal = match (&report, &references[..]) {
@@ -84,8 +84,8 @@ fn compare_verifiers(matching: Option<[Value; 2]>) {
     let python = PathBuf::from(std::env::var_os("CGS_GPU_VERIFIER").expect("CGS_GPU_VERIFIER is not set"));
     let samples = ask(&python, &[]);
     let mut documents = samples["references"].as_array().unwrap().clone();
-    let is_driver = |one: &Value| {
-        !References::verify(one.as_str().unwrap())
+    let is_driver = |document: &Value| {
+        !References::verify(document.as_str().unwrap())
             .unwrap()
             .version
             .contains("96.00")

@@ -80,7 +80,7 @@ fn d16_pcrs_must_match_quoted_pcrs_exactly() {
             changed.pcrs.get_mut(&number).unwrap()[at] ^= 1 << bit
         });
         assert_eq!(found, Some(Check::QuoteDigest), "register {number}");
-        let found = refused_machine(&genuine, |changed| changed.pcrs.retain(|one, _| *one != number));
+        let found = refused_machine(&genuine, |changed| changed.pcrs.retain(|index, _| *index != number));
         assert_eq!(found, Some(Check::QuoteSelection), "without register {number}");
     }
     let found = refused_machine(&genuine, |changed| {

@@ -61,7 +61,7 @@ impl Maker {
         Value::Array(
             self.chain
                 .iter()
-                .map(|one| Value::Bytes(one.certificate.der().to_vec()))
+                .map(|ca| Value::Bytes(ca.certificate.der().to_vec()))
                 .collect(),
         )
     }

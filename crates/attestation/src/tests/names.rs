@@ -18,7 +18,7 @@ fn resolves(params: rcgen::CertificateParams, policies: &str) -> bool {
         authority("issuer", KeyUsagePurpose::KeyCertSign),
         params,
     );
-    let chain: Vec<_> = maker.chain.iter().map(|one| one.certificate.clone()).collect();
+    let chain: Vec<_> = maker.chain.iter().map(|ca| ca.certificate.clone()).collect();
     did::resolve(&maker.did(2, policies), &chain).is_ok()
 }
 
@@ -151,7 +151,7 @@ fn did_resolves_by_alt_name_and_token_issuer() {
 #[test]
 fn malformed_identifiers_are_rejected() {
     let maker = Maker::new();
-    let chain: Vec<_> = maker.chain.iter().map(|one| one.certificate.clone()).collect();
+    let chain: Vec<_> = maker.chain.iter().map(|ca| ca.certificate.clone()).collect();
     let policy = format!("::eku:{USAGE}");
     let valid = maker.did(2, &policy);
     assert!(did::resolve(&valid, &chain).is_ok());

@@ -113,7 +113,13 @@ fn verified_statement_reports_what_publisher_signed() {
         let ledgers: Vec<(&str, i64, &str)> = verified
             .registrations
             .iter()
-            .map(|one| (one.ledger.as_str(), one.time, one.transaction.as_str()))
+            .map(|registration| {
+                (
+                    registration.ledger.as_str(),
+                    registration.time,
+                    registration.transaction.as_str(),
+                )
+            })
             .collect();
         assert_eq!(ledgers, [("one.example", NOW, "2.12"), ("two.example", NOW, "2.12")]);
     }
@@ -273,7 +279,7 @@ fn genuine_statements_verify_as_expected() {
             others.trust(receipt.ledger(), [Ledger::new("x", NOW).unwrap().key()]);
             assert_eq!(check(&bytes, &others).unwrap_err().check, Check::ReceiptKey, "{name}");
         }
-        if receipts.iter().all(|one| one["unsupported"] == true) {
+        if receipts.iter().all(|receipt| receipt["unsupported"] == true) {
             assert_eq!(
                 check(&bytes, &Ledgers::default()).unwrap_err().check,
                 Check::ReceiptFormat

@@ -286,7 +286,7 @@ fn genuine_quotes_have_expected_tcb_status() {
                         .collect();
                     let found = proven.claims["tdx-advisories"].as_str().unwrap();
                     assert_eq!(
-                        found.split(' ').filter(|one| !one.is_empty()).count(),
+                        found.split(' ').filter(|advisory| !advisory.is_empty()).count(),
                         advisories.len(),
                         "{name}"
                     );

@@ -125,7 +125,10 @@ pub(crate) fn verify(args: &VerifyArgs, context: &Context) -> Result {
         .collect::<Result<Vec<_>, _>>()?
         .concat();
     let key = args.key.as_deref().map(support::files::bytes).transpose()?;
-    let endorsement = document.as_ref().ok().and_then(|one| endorsement_in(&one.to_json()));
+    let endorsement = document
+        .as_ref()
+        .ok()
+        .and_then(|evidence| endorsement_in(&evidence.to_json()));
     let mut verdict = Verdict::of(document);
     let ledgers = args.software.ledgers()?;
     if let Some(endorsement) = endorsement.filter(|_| !ledgers.is_empty()) {

@@ -316,7 +316,7 @@ impl Machine {
         settings.extend(
             agents
                 .first()
-                .map(|one| ("CGS_AGENT_URL", format!("http://{}", one.address))),
+                .map(|agent| ("CGS_AGENT_URL", format!("http://{}", agent.address))),
         );
         settings
     }
@@ -327,7 +327,7 @@ impl Machine {
         let sidecar = format!("http://127.0.0.1:{port}");
         let members: Vec<Value> = agents
             .iter()
-            .map(|one| json!({ "name": one.party, "agent": format!("http://{}", one.address) }))
+            .map(|agent| json!({ "name": agent.party, "agent": format!("http://{}", agent.address) }))
             .collect();
         let value = json!({
             "sidecar": sidecar, "contract": CONTRACT, "members": members, "profiles": profiles, "data": self.data_directory(),

@@ -306,7 +306,7 @@ fn requirements(issuer: &str, bundle: Option<&str>, audiences: &[String]) -> Str
     if let Some(other) = audiences
         .iter()
         .filter(|_| is_entra(issuer))
-        .find_map(|one| other_name(one, audiences))
+        .find_map(|audience| other_name(audience, audiences))
     {
         lines.push(format!(
             "a Microsoft Entra token can use either the application's ID or its URI as the audience. To also accept \

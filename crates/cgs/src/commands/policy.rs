@@ -308,7 +308,11 @@ fn text(contract: &str, judgement: &Judgement) -> String {
         return "the service did not return a policy evaluation".into();
     };
     let mut text = policy(explained);
-    if explained.alternatives.iter().all(|one| one.claims.is_empty()) {
+    if explained
+        .alternatives
+        .iter()
+        .all(|alternative| alternative.claims.is_empty())
+    {
         text += &format!(
             "\n{contract} has no attestation policy for this type of evidence ({})\nnext: cgs policy propose \
              {contract} --host-data HEX",

@@ -77,7 +77,7 @@ pub(crate) async fn run(verb: &QuestionCommand, context: &Context) -> Result {
 
 async fn list(contract: &str, session: &Session, context: &Context) -> Result {
     let mut questions = session.questions(contract).await?;
-    questions.sort_by(|one, other| other.time.cmp(&one.time));
+    questions.sort_by(|question, other| other.time.cmp(&question.time));
     let people = People::new(session.members().await?);
     context.show(&questions, || {
         let rows = questions.iter().map(|question| {

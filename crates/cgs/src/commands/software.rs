@@ -227,14 +227,14 @@ async fn list(contract: &str, session: &Session, context: &Context) -> Result {
 }
 
 fn text(contract: &str, status: &SoftwareStatus) -> String {
-    let rows = status.releases.iter().map(|one| {
-        let state = if one.withdrawn { " (withdrawn)" } else { "" };
+    let rows = status.releases.iter().map(|release| {
+        let state = if release.withdrawn { " (withdrawn)" } else { "" };
         [
-            date(one.since),
-            one.feed.clone(),
-            format!("{}{state}", one.svn),
-            short(&one.digest).to_owned(),
-            one.issuer.clone(),
+            date(release.since),
+            release.feed.clone(),
+            format!("{}{state}", release.svn),
+            short(&release.digest).to_owned(),
+            release.issuer.clone(),
         ]
     });
     let none = format!("no clean room has run signed software under {contract}");
@@ -346,13 +346,13 @@ async fn check_digests(
 /// that version.
 fn named(args: &WithdrawArgs, version: u64, status: &SoftwareStatus) -> Result<(String, String, Option<String>)> {
     let wanted = args.issuer.as_deref().map(did::canonical);
-    let is_wanted = |one: &&SoftwareRelease| {
-        args.feed.as_ref().is_none_or(|feed| *feed == one.feed)
-            && wanted.as_ref().is_none_or(|issuer| *issuer == one.issuer)
+    let is_wanted = |release: &&SoftwareRelease| {
+        args.feed.as_ref().is_none_or(|feed| *feed == release.feed)
+            && wanted.as_ref().is_none_or(|issuer| *issuer == release.issuer)
     };
     let lines: Vec<&SoftwareRelease> = status.releases.iter().filter(is_wanted).collect();
-    let same = lines.iter().find(|one| one.svn == version);
-    let digest = same.map(|one| one.digest.clone());
+    let same = lines.iter().find(|release| release.svn == version);
+    let digest = same.map(|release| release.digest.clone());
     if let (Some(issuer), Some(feed)) = (&wanted, &args.feed) {
         return Ok((issuer.clone(), feed.clone(), digest));
     }
@@ -364,7 +364,7 @@ fn named(args: &WithdrawArgs, version: u64, status: &SoftwareStatus) -> Result<(
     };
     if let Some(other) = lines
         .iter()
-        .find(|one| (&one.issuer, &one.feed) != (&first.issuer, &first.feed))
+        .find(|release| (&release.issuer, &release.feed) != (&first.issuer, &first.feed))
     {
         return Err(CliError::usage(one_line(&format!(
             "the contract's clean rooms run both {} and {}. Select a product line with --feed, and its publisher \
@@ -377,9 +377,11 @@ fn named(args: &WithdrawArgs, version: u64, status: &SoftwareStatus) -> Result<(
 
 async fn restore(args: &RestoreArgs, session: &Session, context: &Context) -> Result {
     let digest = args.which.digest()?;
-    let is_meant = |one: &&Withdrawal| {
-        args.which.version.is_none_or(|version| one.svn == Some(version))
-            && digest.as_ref().is_none_or(|digest| one.digest.as_ref() == Some(digest))
+    let is_meant = |withdrawal: &&Withdrawal| {
+        args.which.version.is_none_or(|version| withdrawal.svn == Some(version))
+            && digest
+                .as_ref()
+                .is_none_or(|digest| withdrawal.digest.as_ref() == Some(digest))
     };
     let status = session.software(&args.contract).await?;
     let meant: Vec<&Withdrawal> = status.withdrawn.iter().filter(is_meant).collect();
@@ -390,8 +392,8 @@ async fn restore(args: &RestoreArgs, session: &Session, context: &Context) -> Re
             args.contract
         );
     }
-    let action = |one: &Withdrawal| {
-        let mut release = json!(one);
+    let action = |withdrawal: &Withdrawal| {
+        let mut release = json!(withdrawal);
         if let Some(release) = release.as_object_mut() {
             release.remove("proposalId");
         }
@@ -443,8 +445,10 @@ async fn trusted(args: &TrustArgs, session: &Session) -> Result<Value> {
     let mut keys: Vec<Value> = read_keys(&args.keys)?.iter().map(LedgerKey::to_jwk).collect();
     if args.keep {
         let known = session.trusted_ledgers().await?;
-        let known = known.into_iter().filter(|one| one.name == args.name);
-        let known = known.flat_map(|one| one.keys).map(Value::from);
+        let known = known
+            .into_iter()
+            .filter(|trusted_ledger| trusted_ledger.name == args.name);
+        let known = known.flat_map(|trusted_ledger| trusted_ledger.keys).map(Value::from);
         let earlier: Vec<Value> = known.filter(|key| !keys.contains(key)).collect();
         keys.extend(earlier);
     }

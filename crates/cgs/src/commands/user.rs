@@ -153,7 +153,7 @@ async fn list(context: &Context) -> Result {
             [
                 short(&user.id).into(),
                 changed,
-                certificate.map_or_else(|_| "-".into(), |one| one.subject().to_owned()),
+                certificate.map_or_else(|_| "-".into(), |cert| cert.subject().to_owned()),
                 if data.is_null() { "-".into() } else { data.to_string() },
             ]
         },

@@ -53,15 +53,15 @@ impl CheckedPersonalData {
         if self.values.is_empty() {
             return String::new();
         }
-        let lines = self.values.iter().map(|one| {
-            let value = match (one.state, &one.value) {
+        let lines = self.values.iter().map(|entry| {
+            let value = match (entry.state, &entry.value) {
                 (PersonalValueState::Verified, Some(value)) => Value::from(value.as_str()).to_string(),
                 (PersonalValueState::Forged, _) => {
                     "UNKNOWN: the service returned a value that does not match the signed digest".into()
                 }
                 _ => "unknown: the value has been deleted or has not been recovered yet".into(),
             };
-            format!("  {}: {value}\n", one_line(&workflows::field_of(one)))
+            format!("  {}: {value}\n", one_line(&workflows::field_of(entry)))
         });
         format!(
             "\nPersonal data in this proposal (the ledger stores only digests):\n{}",

@@ -58,8 +58,7 @@ impl Rehearsals {
 
     /// Returns each share holder's recovery drill status as JSON.
     pub(crate) fn value(&self) -> Value {
-        let holder =
-            |one: &ShareHolder| json!({ "name": one.name, "isOwner": one.is_owner, "rehearsedAt": one.rehearsed });
+        let holder = |share_holder: &ShareHolder| json!({ "name": share_holder.name, "isOwner": share_holder.is_owner, "rehearsedAt": share_holder.rehearsed });
         self.holders.iter().map(holder).collect()
     }
 }

@@ -52,7 +52,12 @@ pub(crate) fn describe(table: &mut Table, terms: &Value, status: Option<&TermsSt
         table.pair("limit", workflows::terms::limit(limit, left, people.names()));
     }
     for budget in budgets {
-        let left = status.and_then(|status| status.budgets.iter().find(|one| one.name == budget.name));
+        let left = status.and_then(|status| {
+            status
+                .budgets
+                .iter()
+                .find(|budget_status| budget_status.name == budget.name)
+        });
         table.pair("budget", workflows::terms::budget(budget, left, people.names()));
     }
     if let Some(replaced) = replaces {

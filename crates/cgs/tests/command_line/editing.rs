@@ -187,7 +187,7 @@ fn versions_are_compared_and_listed_with_authors() {
     }
     let [first, second, third] = [0, 1, 2].map(|at: usize| versions[at].as_str());
     let list = founder.ask("contract versions trial");
-    let listed: Vec<&Value> = list.as_array().unwrap().iter().map(|one| &one["version"]).collect();
+    let listed: Vec<&Value> = list.as_array().unwrap().iter().map(|entry| &entry["version"]).collect();
     assert_eq!(listed, [third, second, first], "newest first");
     let text = founder.say("contract versions trial").ended_with(0);
     assert!(

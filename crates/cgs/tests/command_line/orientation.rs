@@ -206,7 +206,7 @@ fn profile_follows_moved_service_and_keeps_pin() {
         .as_array()
         .unwrap()
         .iter()
-        .map(|one| (&one["name"], &one["url"], &one["current"]))
+        .map(|entry| (&entry["name"], &entry["url"], &entry["current"]))
         .collect();
     let url = json!(node.url);
     assert_eq!(

@@ -76,7 +76,7 @@ fn numbers_are_stored_exactly_or_refused() {
             .as_array()
             .unwrap()
             .iter()
-            .filter(|one| one["proposal"]["proposalState"] == "Open")
+            .filter(|row| row["proposal"]["proposalState"] == "Open")
             .count(),
         0
     );
@@ -258,7 +258,7 @@ fn plain_text_contract_is_shown_and_diffed_by_line() {
         .as_array()
         .unwrap()
         .iter()
-        .flat_map(|one| one["details"].as_array().unwrap());
+        .flat_map(|entry| entry["details"].as_array().unwrap());
     let change = details
         .clone()
         .find(|detail| detail["name"] == "Changes to the draft")

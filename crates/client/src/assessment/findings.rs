@@ -465,7 +465,7 @@ mod tests {
     #[test]
     fn issuers_without_audiences_are_reported() {
         let of = |voted: &[(&str, &[&str])]| {
-            let own = |list: &[&str]| list.iter().map(|one| (*one).to_owned()).collect();
+            let own = |list: &[&str]| list.iter().map(|audience| (*audience).to_owned()).collect();
             audiences(
                 &voted
                     .iter()

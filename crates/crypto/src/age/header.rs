@@ -93,7 +93,7 @@ pub(super) fn read(input: &mut impl BufRead, identities: &[Identity]) -> Result<
                 .collect::<Vec<_>>();
             if arguments
                 .iter()
-                .any(|one| one.is_empty() || !one.iter().all(u8::is_ascii_graphic))
+                .any(|argument| argument.is_empty() || !argument.iter().all(u8::is_ascii_graphic))
             {
                 return Err(AgeError::Header("a recipient has an invalid name"));
             }

@@ -192,7 +192,7 @@ impl Sign1 {
 fn certificates(chain: &Value) -> Option<Vec<&[u8]>> {
     match chain {
         Value::Bytes(one) => Some(vec![one]),
-        Value::Array(many) => many.iter().map(|one| one.as_bytes().map(Vec::as_slice)).collect(),
+        Value::Array(many) => many.iter().map(|entry| entry.as_bytes().map(Vec::as_slice)).collect(),
         _ => None,
     }
 }

@@ -68,7 +68,7 @@ impl StatementHeader<'_> {
             (Value::from(IAT), Value::from(self.issued_at)),
         ];
         claims.extend(self.svn.map(|svn| (Value::from("svn"), Value::from(svn))));
-        let chain = self.chain.iter().map(|one| Value::Bytes(one.der().to_vec()));
+        let chain = self.chain.iter().map(|cert| Value::Bytes(cert.der().to_vec()));
         let thumbprint = vec![Value::from(SHA256), Value::Bytes(sha256(signer.der()).to_vec())];
         let header = HeaderBuilder::new()
             .algorithm(algorithm(curve))

@@ -173,7 +173,7 @@ async fn long_error_bodies_are_truncated() {
         .await
         .unwrap_err()
         .to_string();
-    assert_eq!(error.chars().filter(|one| *one == 'é').count(), 300);
+    assert_eq!(error.chars().filter(|character| *character == 'é').count(), 300);
 }
 
 #[tokio::test]

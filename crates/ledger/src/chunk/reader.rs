@@ -254,7 +254,7 @@ fn holds(chunk: ChunkName, seqno: u64) -> bool {
 /// Parses the leading number of a malformed chunk name.
 fn seqno(name: &str) -> Option<u64> {
     let rest = name.strip_prefix(super::PREFIX)?;
-    rest.split(|one: char| !one.is_ascii_digit())
+    rest.split(|character: char| !character.is_ascii_digit())
         .next()?
         .parse()
         .ok()

@@ -152,7 +152,7 @@ fn cose_receipt_carries_attachments() {
     let once = attach_to_cose(&receipt, "x", &[b"old".to_vec()]).unwrap();
     let twice = attach_to_cose(&once, "x", &items).unwrap();
     assert_eq!(attached_to_cose(&twice, "x").unwrap(), items);
-    let [before, after] = [&receipt, &twice].map(|one| verify_cose_receipt(one, &service.certificate).unwrap());
+    let [before, after] = [&receipt, &twice].map(|encoded| verify_cose_receipt(encoded, &service.certificate).unwrap());
     assert_eq!((&before, before.tx_id), (&after, entry.tx_id));
     assert!(
         cose_components(&signature)

@@ -366,7 +366,7 @@ mod tests {
 
     #[test]
     fn clauses_sharing_half_their_words_are_alike() {
-        let are_alike = |one, other| are_alike(&sorted_words(one), &sorted_words(other));
+        let are_alike = |first, other| are_alike(&sorted_words(first), &sorted_words(other));
         assert!(are_alike("the data stay here", "here the data go") && are_alike("a b", "b c"));
         assert!(!are_alike("a a b c", "a x y z") && !are_alike("a", "a b c d"));
     }

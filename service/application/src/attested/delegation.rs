@@ -114,7 +114,7 @@ impl DelegatedPolicy {
         let delegators = record.list("vouchers");
         let delegators = delegators
             .iter()
-            .map(|one| object(one).map(|claims| claims.into_iter().collect()));
+            .map(|delegator| object(delegator).map(|claims| claims.into_iter().collect()));
         let delegators: Vec<Claims> = delegators
             .collect::<Option<_>>()
             .ok_or_else(|| invalid_record("a voucher is not an object"))?;

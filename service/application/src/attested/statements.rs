@@ -95,7 +95,8 @@ pub(crate) fn add_claims(
         [only] => only,
         [first, ..] => {
             let proven = kind.software_digest(claims);
-            let is_about = |message: &&Vec<u8>| Statement::from_bytes(message).is_ok_and(|one| one.digest() == proven);
+            let is_about =
+                |message: &&Vec<u8>| Statement::from_bytes(message).is_ok_and(|parsed| parsed.digest() == proven);
             statements.iter().find(is_about).unwrap_or(first)
         }
     };
@@ -121,7 +122,7 @@ fn read(request: &AttestedRequest) -> Result<Vec<Vec<u8>>> {
         ))
     };
     let list = field.as_array().filter(|list| list.len() <= MAX_STATEMENTS);
-    let decode = |one: &Value| STANDARD.decode(one.as_str()?).ok();
+    let decode = |encoded: &Value| STANDARD.decode(encoded.as_str()?).ok();
     let statements = list.ok_or_else(wrong)?.iter().map(decode);
     statements.collect::<Option<_>>().ok_or_else(wrong)
 }
@@ -170,8 +171,8 @@ impl VotedLedgers {
     /// [`HandlerError::Needs`] until the statement has been verified.
     fn verify(&self, context: &AttestedContext, message: &[u8]) -> Result<StatementOutcome, HandlerError> {
         let id = self.identify(message);
-        let own = context.statements.iter().find(|one| one.id == id);
-        let own = own.map(|one| one.outcome.clone());
+        let own = context.statements.iter().find(|checked| checked.id == id);
+        let own = own.map(|checked| checked.outcome.clone());
         if let Some(outcome) = own.or_else(|| context.caches.statements.get(&id)) {
             return Ok(outcome);
         }

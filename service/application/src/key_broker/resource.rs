@@ -200,7 +200,7 @@ impl Candidate {
     /// Returns whether this secret takes precedence over `known`, which the same party stored under another ID or under
     /// a previous contract.
     fn replaces(&self, known: &Self) -> bool {
-        let rank = |one: &Self| (one.is_present, one.written.map(|written| written.seqno));
+        let rank = |candidate: &Self| (candidate.is_present, candidate.written.map(|written| written.seqno));
         rank(self) > rank(known)
     }
 }

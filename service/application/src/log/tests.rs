@@ -145,14 +145,22 @@ fn asker_appears_only_in_first_question_entry() {
     let found = entries(&mut tx, "contract=trial", &ledger);
     let shown: Vec<_> = found
         .iter()
-        .map(|one| [&one["kind"], &one["subject"], &one["text"], &one["by"], &one["reason"]])
+        .map(|entry| {
+            [
+                &entry["kind"],
+                &entry["subject"],
+                &entry["text"],
+                &entry["by"],
+                &entry["reason"],
+            ]
+        })
         .collect();
     let told = |text, by: Value, reason: Value| [json!("question"), json!("q"), json!(text), by, reason];
     let expected = [
         told("failed", Value::Null, json!("DataMissing")),
         told("asked", json!("active"), Value::Null),
     ];
-    assert_eq!(shown, expected.each_ref().map(|one| one.each_ref()));
+    assert_eq!(shown, expected.each_ref().map(|row| row.each_ref()));
 }
 
 #[test]
@@ -198,7 +206,7 @@ fn key_changes_are_logged_with_their_signer() {
     let found = entries(&mut tx, "", &ledger);
     let shown: Vec<_> = found
         .iter()
-        .map(|one| [&one["kind"], &one["by"], &one["subject"], &one["text"]])
+        .map(|entry| [&entry["kind"], &entry["by"], &entry["subject"], &entry["text"]])
         .collect();
     let told = |subject, text| [json!("keys"), json!("active"), json!(subject), json!(text)];
     let expected = [told("certificate", "spare"), told("spareKey", "certificate")];
@@ -206,7 +214,7 @@ fn key_changes_are_logged_with_their_signer() {
         shown,
         expected
             .iter()
-            .map(|one| [&one[0], &one[1], &one[2], &one[3]])
+            .map(|row| [&row[0], &row[1], &row[2], &row[3]])
             .collect::<Vec<_>>()
     );
 }

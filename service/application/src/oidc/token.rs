@@ -273,10 +273,10 @@ pub(crate) fn update_subject_index(tx: &mut Tx, contract: &str, delegate: Delega
         check_contract(tx, contract, id)?;
     }
     let mut contracts = contracts_with_subject(tx, id)?;
-    if contracts.iter().any(|one| one == contract) == exists {
+    if contracts.iter().any(|indexed| indexed == contract) == exists {
         return Ok(());
     }
-    contracts.retain(|one| one != contract);
+    contracts.retain(|indexed| indexed != contract);
     contracts.extend(exists.then(|| contract.to_owned()));
     if contracts.is_empty() {
         tx.remove(SUBJECTS, id.to_owned());
@@ -352,6 +352,6 @@ fn contracts_with_subject(tx: &mut Tx, subject: &str) -> Result<Vec<String>> {
     };
     let list = list
         .as_array()
-        .and_then(|list| list.iter().map(|one| one.as_str().map(str::to_owned)).collect());
+        .and_then(|list| list.iter().map(|item| item.as_str().map(str::to_owned)).collect());
     list.ok_or_else(|| records::invalid_record(SUBJECTS, format!("{subject} has no list of contracts")))
 }

@@ -118,7 +118,7 @@ fn decided(
             "a decision refers to an unknown result or was not recorded".into(),
         ));
     };
-    let Some(decision) = after.decisions.last().filter(|one| by.is_member(&one.member_id)) else {
+    let Some(decision) = after.decisions.last().filter(|latest| by.is_member(&latest.member_id)) else {
         return Ok(Some(format!("the decision of {} is missing", by.id)));
     };
     let info = records::get(tx, MEMBERS_INFO, by.id.as_bytes())?;

@@ -175,7 +175,7 @@ fn d12_consent_status_is_not_public() {
 
 /// Checks consent as a clean room. Returns the response, and the key release record if one was written.
 fn consent(tx: &mut Tx, clean_room: &CleanRoom) -> (String, Option<Value>) {
-    let before = tx.base().get(RELEASES, b"c").map(|one| one.value.clone());
+    let before = tx.base().get(RELEASES, b"c").map(|stored| stored.value.clone());
     let input = Input {
         body: clean_room.request().to_string().into(),
         ..ask("c", "execution")

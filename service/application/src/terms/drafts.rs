@@ -144,7 +144,8 @@ pub fn check_proposal(tx: &mut Tx, proposer: &str, proposal: &Value) -> Result<B
 /// 400 `TermsNotSupported`, identifying the first unsupported term.
 pub fn check_features(names: &BTreeSet<String>, features: Option<&Value>) -> Result {
     let known = features.and_then(|features| features.get("terms")?.as_array());
-    let is_known = |name: &String| known.is_some_and(|known| known.iter().any(|one| one.as_str() == Some(name)));
+    let is_known =
+        |name: &String| known.is_some_and(|known| known.iter().any(|feature| feature.as_str() == Some(name)));
     match names.iter().find(|name| !is_known(name)) {
         None => Ok(()),
         Some(name) if known.is_some() => Err(not_supported(name, NOT_IN_RULES)),

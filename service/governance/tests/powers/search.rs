@@ -75,7 +75,7 @@ fn without_voting_members() -> Vec<Place> {
         assert_eq!(service.active(&["alice", "bob"]), [""; 0]);
         service
     };
-    let both = |one: String, other: String| format!("{one} && {other}");
+    let both = |first_action: String, other: String| format!("{first_action} && {other}");
     let open_again = after(2, both(again("alice"), again("bob")));
     let open_removed = after(2, both(remove("alice"), remove("bob")));
     vec![

@@ -156,7 +156,8 @@ pub(crate) fn any_signed_request_of_the_member_ends_its_removal() {
 pub(crate) fn a_member_removed_without_its_vote_takes_its_data_along() {
     let mut world = World::opened();
     let contract = |terms: &Value| json!({ "data": 1, "terms": terms });
-    let parties = |world: &World, of: &[usize]| json!(of.iter().map(|one| world.member_id(*one)).collect::<Vec<_>>());
+    let parties =
+        |world: &World, of: &[usize]| json!(of.iter().map(|index| world.member_id(*index)).collect::<Vec<_>>());
     let pair = parties(&world, &[0, 1]);
     for (id, terms, voters) in [("of all", Value::Null, 3), ("of two", json!({ "parties": pair }), 2)] {
         let accept = action(

@@ -498,8 +498,9 @@ fn check_accept(request: &HttpRequest) -> Result {
         return Ok(());
     };
     let accept = String::from_utf8_lossy(accept.as_bytes());
-    let kind = |one: &str| one.split(';').next().unwrap_or_default().trim().to_owned();
-    let is_json = |one: &str| matches!(kind(one).as_str(), "application/json" | "application/*" | "*/*");
+    let kind = |media_range: &str| media_range.split(';').next().unwrap_or_default().trim().to_owned();
+    let is_json =
+        |media_range: &str| matches!(kind(media_range).as_str(), "application/json" | "application/*" | "*/*");
     if accept.split(',').any(is_json) {
         return Ok(());
     }

@@ -313,7 +313,9 @@ impl Transform for Conventions {
             .unwrap_or_default();
         let properties = schema.get_mut("properties").and_then(Value::as_object_mut);
         for (name, property) in properties.into_iter().flatten() {
-            let is_required = required.iter().any(|one| one.as_str() == Some(name));
+            let is_required = required
+                .iter()
+                .any(|required_name| required_name.as_str() == Some(name));
             if let Some(property) = property.as_object_mut().filter(|_| !is_required) {
                 remove_null(property);
             }

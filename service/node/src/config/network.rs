@@ -401,15 +401,15 @@ impl Config {
             .network
             .rpc_interfaces
             .iter()
-            .filter(|one| one.authority != Authority::Unsecured);
+            .filter(|interface| interface.authority != Authority::Unsecured);
         let explain = |published: &str| explain(published, names);
         interfaces
-            .filter_map(|one| {
-                let why = explain(&one.address.published)?;
-                let setting = format!("network.rpc_interfaces.{}.published_address", one.name);
+            .filter_map(|interface| {
+                let why = explain(&interface.address.published)?;
+                let setting = format!("network.rpc_interfaces.{}.published_address", interface.name);
                 Some(format!(
                     "{setting}: clients cannot verify {} because {why}",
-                    one.address.published
+                    interface.address.published
                 ))
             })
             .collect()

@@ -445,7 +445,7 @@ pub(crate) mod tests {
                     });
                 }
                 let answers = asked.join_all().await;
-                let count = |answer: Result<(), &str>| answers.iter().filter(|one| **one == answer).count();
+                let count = |answer: Result<(), &str>| answers.iter().filter(|outcome| **outcome == answer).count();
                 assert_eq!(
                     (count(Ok(())), count(Err(refusal))),
                     (most, ASKED - most),

@@ -40,7 +40,7 @@ impl NodeService {
             policy,
             subject: verified.feed.unwrap_or_default(),
             svn: verified.svn,
-            transaction: registration.map(|one| one.transaction.clone()).unwrap_or_default(),
+            transaction: registration.map(|entry| entry.transaction.clone()).unwrap_or_default(),
             issuer: verified.issuer,
         });
         Ok(())

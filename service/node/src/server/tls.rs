@@ -75,7 +75,7 @@ impl CertificateResolver {
     pub(crate) fn chain(&self) -> Vec<Vec<u8>> {
         let current = self.current.load();
         let chain = current.iter().flat_map(|key| &key.cert);
-        chain.map(|one| one.to_vec()).collect()
+        chain.map(|certificate| certificate.to_vec()).collect()
     }
 
     /// Sets the certificate to present on new connections.
@@ -95,7 +95,9 @@ impl CertificateResolver {
         let der = key.to_pkcs8_der().map_err(|why| wrong(&why))?;
         let der = PrivateKeyDer::try_from(der.as_slice()).map_err(|why| wrong(&why))?;
         let key = aws_lc_rs::sign::any_ecdsa_type(&der).map_err(|why| wrong(&why))?;
-        let chain = chain.iter().map(|one| CertificateDer::from(one.der().to_vec()));
+        let chain = chain
+            .iter()
+            .map(|certificate| CertificateDer::from(certificate.der().to_vec()));
         let certified = CertifiedKey::new(chain.collect(), key);
         certified.keys_match().map_err(|why| wrong(&why))?;
         self.current.store(Some(Arc::new(certified)));

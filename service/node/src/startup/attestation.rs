@@ -217,10 +217,10 @@ pub(crate) fn claims(proven: &Proven) -> Option<Claims> {
         measurement: hex::encode(snp.report.measurement()),
         platform: Platform::Snp,
         tcb_version: Some(snp.tcb().to_hex()),
-        uvm_endorsement: endorsement.map(|one| UvmClaims {
-            did: one.did.clone(),
-            feed: one.feed.clone(),
-            svn: one.svn.clone(),
+        uvm_endorsement: endorsement.map(|uvm| UvmClaims {
+            did: uvm.did.clone(),
+            feed: uvm.feed.clone(),
+            svn: uvm.svn.clone(),
         }),
     })
 }

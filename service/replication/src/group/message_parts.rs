@@ -81,10 +81,10 @@ impl Parts {
             )));
         }
         let mut all = lock(&self.0);
-        all.retain(|one| one.changed.elapsed() < MAX_AGE);
+        all.retain(|message| message.changed.elapsed() < MAX_AGE);
         let known = all
             .iter()
-            .position(|one| one.from == from)
+            .position(|message| message.from == from)
             .and_then(|at| all.remove(at));
         let fresh = || PartialMessage {
             from,
@@ -94,7 +94,7 @@ impl Parts {
             changed: Instant::now(),
         };
         // A buffered message with a lower number has been abandoned by its sender.
-        let mut message = known.filter(|one| one.number >= number).unwrap_or_else(fresh);
+        let mut message = known.filter(|buffered| buffered.number >= number).unwrap_or_else(fresh);
         let is_current = message.number == number && message.total == total;
         if is_current {
             message.add(offset, body);

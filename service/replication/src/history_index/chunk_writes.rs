@@ -118,7 +118,7 @@ impl ChunkWrites {
                 Keys::Only(wanted) => wanted.iter().for_each(|key| found.extend(keys.positions(key))),
             }
         }
-        found.sort_unstable_by(|one, other| other.cmp(one));
+        found.sort_unstable_by(|position, other| other.cmp(position));
         found.dedup();
         let is_since = |seqno: &u64| {
             query

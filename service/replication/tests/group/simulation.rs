@@ -117,7 +117,7 @@ impl Simulation {
                 if let Some(leader) = self
                     .service
                     .leader()
-                    .filter(|leader| leaders.iter().all(|one| one.as_ref() == Some(leader)))
+                    .filter(|leader| leaders.iter().all(|known_leader| known_leader.as_ref() == Some(leader)))
                     && put(&self.service.node(&leader), "settled").await.is_ok()
                 {
                     return leader;

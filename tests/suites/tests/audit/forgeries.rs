@@ -88,7 +88,7 @@ fn first_contradiction(node: &Node, copy: &Path, keys: Option<&Keys>, forge: For
         .as_array()
         .into_iter()
         .flatten()
-        .find(|one| one["seqno"] == first["seqno"]);
+        .find(|entry| entry["seqno"] == first["seqno"]);
     assert_eq!(
         place.map(|place| &place["contradictions"][0]),
         Some(&first),

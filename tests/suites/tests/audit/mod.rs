@@ -177,7 +177,7 @@ fn tells(report: &Value, consortium: &Consortium) {
         .as_array()
         .into_iter()
         .flatten()
-        .filter_map(|one| one["title"].as_str())
+        .filter_map(|entry| entry["title"].as_str())
         .collect();
     for (says, count) in [
         ("The service was created.", 1),

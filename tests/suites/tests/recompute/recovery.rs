@@ -187,8 +187,8 @@ fn forged_steps_are_named(node: &Node, copies: &Path, earlier: &Path) -> Result<
             .as_array()
             .into_iter()
             .flatten()
-            .filter(|one| one["seqno"] == seqno);
-        let by_content = named.filter(|one| !one["what"].to_string().contains("service signatures"));
+            .filter(|finding| finding["seqno"] == seqno);
+        let by_content = named.filter(|finding| !finding["what"].to_string().contains("service signatures"));
         assert!(by_content.count() > 0, "{name}: {}", report["contradictions"]);
         let report = audit(&copy, earlier)?;
         assert_eq!(

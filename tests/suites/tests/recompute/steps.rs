@@ -99,7 +99,7 @@ impl World {
     async fn propose_actions(&mut self, proposer: &str, actions: &[Value]) -> Result<Option<String>> {
         let names: Vec<String> = actions
             .iter()
-            .filter_map(|one| one["name"].as_str().map(str::to_owned))
+            .filter_map(|entry| entry["name"].as_str().map(str::to_owned))
             .collect();
         let payload = json!({"actions": actions}).to_string();
         let answer = self.request(proposer, "proposal", None, &payload).await?;
@@ -107,9 +107,9 @@ impl World {
             return Ok(None);
         };
         self.told.proposed.extend(names.iter().cloned());
-        let contracts = actions.iter().filter(|one| one["name"] == "set_contract");
+        let contracts = actions.iter().filter(|entry| entry["name"] == "set_contract");
         let contracts = contracts
-            .filter_map(|one| one["args"]["contractId"].as_str().map(str::to_owned))
+            .filter_map(|entry| entry["args"]["contractId"].as_str().map(str::to_owned))
             .collect();
         let id = state["proposalId"].as_str().unwrap_or_default().to_owned();
         self.open.push(Open {

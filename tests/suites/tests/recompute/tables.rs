@@ -134,7 +134,7 @@ fn seqnos(found: &Value) -> BTreeSet<u64> {
         .as_array()
         .into_iter()
         .flatten()
-        .filter_map(|one| one["seqno"].as_u64())
+        .filter_map(|finding| finding["seqno"].as_u64())
         .collect()
 }
 

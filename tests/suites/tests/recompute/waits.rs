@@ -33,10 +33,10 @@ fn d43_removal_after_waiting_period_is_recomputed() -> Result<()> {
             .as_array()
             .ok_or("the report has no differences")?;
         assert!(
-            found.code == 1 && differences.iter().all(|one| one["seqno"] == seqno),
+            found.code == 1 && differences.iter().all(|difference| difference["seqno"] == seqno),
             "{name}: {report}"
         );
-        let is_expected = |one: &Value| one["what"].as_str().is_some_and(|what| what.contains(&expected));
+        let is_expected = |difference: &Value| difference["what"].as_str().is_some_and(|what| what.contains(&expected));
         assert!(differences.iter().any(is_expected), "{name}: {report}");
     }
     Ok(())

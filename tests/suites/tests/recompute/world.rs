@@ -151,7 +151,7 @@ impl World {
         }
         let (closed, open) = std::mem::take(&mut self.open)
             .into_iter()
-            .partition(|one| state["proposalId"] == one.id.as_str());
+            .partition(|proposal| state["proposalId"] == proposal.id.as_str());
         self.open = open;
         for one in Vec::<Open>::into_iter(closed).filter(|_| now == "Accepted") {
             self.told.accepted.extend(one.names);
@@ -170,7 +170,7 @@ impl World {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         self.statuses = members
             .iter()
-            .map(|one| (text(&one["memberId"]), text(&one["status"])))
+            .map(|member| (text(&member["memberId"]), text(&member["status"])))
             .collect();
         let proposals = self
             .api
@@ -180,10 +180,10 @@ impl World {
         let proposals = proposals["value"].as_array().cloned().unwrap_or_default();
         let open: BTreeSet<String> = proposals
             .iter()
-            .filter(|one| one["proposalState"] == "Open")
-            .map(|one| text(&one["proposalId"]))
+            .filter(|proposal| proposal["proposalState"] == "Open")
+            .map(|proposal| text(&proposal["proposalId"]))
             .collect();
-        self.open.retain(|one| open.contains(&one.id));
+        self.open.retain(|proposal| open.contains(&proposal.id));
         let info = self
             .api
             .get(&format!("/gov/service/info?{API_VERSION}"))
@@ -246,7 +246,7 @@ impl World {
     }
 
     pub fn has_status(&self, member: &str, status: &str) -> bool {
-        self.statuses.get(member).is_some_and(|one| one == status)
+        self.statuses.get(member).is_some_and(|current| current == status)
     }
 
     pub fn some_open(&mut self) -> Option<(String, String)> {

@@ -320,7 +320,10 @@ async fn forked_copies_share_no_secret_after_rekey() -> Result<()> {
             "{} is under a secret of the original",
             entry.id()
         );
-        alike += ours[common..].iter().filter(|one| one.iv == entry.iv).count();
+        alike += ours[common..]
+            .iter()
+            .filter(|our_entry| our_entry.iv == entry.iv)
+            .count();
     }
     assert!(alike > 0, "the copies never came to the same IV, so this says nothing");
     Ok(())

@@ -128,7 +128,7 @@ async fn both_audits_detect_forged_budget_total() -> Result<()> {
         .await?
         .expect_status(200)?
         .json()?;
-    let transactions = [&listed["value"][0], &listed["value"][1]].map(|one| &one["transactionId"]);
+    let transactions = [&listed["value"][0], &listed["value"][1]].map(|record| &record["transactionId"]);
     assert_eq!(
         transactions,
         [&ran["transactionId"], &charged.json(200)?["transactionId"]],

@@ -82,7 +82,7 @@ async fn every_sidecar_route_matches_recorded_response() -> Result<()> {
         .as_array()
         .into_iter()
         .flatten()
-        .find(|one| one.get("publicEncryptionKey").is_some());
+        .find(|entry| entry.get("publicEncryptionKey").is_some());
     check(&json!({ "value": [first] }), "governance_reads", "members")?;
     let shown = sidecar.curl(&["/show"])?.json(200)?;
     assert_eq!(shown["ccrgovEndpoint"], world.node.url());

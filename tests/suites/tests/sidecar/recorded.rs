@@ -28,7 +28,7 @@ pub fn shape(value: &Value) -> Value {
                 .iter()
                 .map(|(name, value)| (name.clone(), shape(value)))
                 .collect();
-            members.sort_by(|one, two| one.0.cmp(&two.0));
+            members.sort_by(|left, two| left.0.cmp(&two.0));
             Value::Object(Map::from_iter(members))
         }
         Value::Array(items) => items.first().map(shape).into_iter().collect(),

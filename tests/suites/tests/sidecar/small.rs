@@ -169,7 +169,7 @@ fn container(bwrap: &Path, images: &Images, template: &Value, entry: &Value) -> 
     let variables = properties["environmentVariables"].as_array().ok_or("variables")?;
     let variables = variables
         .iter()
-        .map(|one| (one["name"].as_str(), one["value"].as_str()));
+        .map(|variable| (variable["name"].as_str(), variable["value"].as_str()));
     for (name, value) in variables.chain([(Some("PATH"), Some("/bin"))]) {
         let name = name.unwrap_or_default();
         let value = value.unwrap_or_default();

@@ -217,7 +217,7 @@ mod tests {
     #[test]
     fn attributes_are_stored_in_inode_while_they_fit() {
         let placed = place(&[("security.capability", 20), ("user.big", 60), ("user.small", 4)]).unwrap();
-        let names = |list: &[Attribute]| list.iter().map(|one| one.name.clone()).collect::<Vec<_>>();
+        let names = |list: &[Attribute]| list.iter().map(|attribute| attribute.name.clone()).collect::<Vec<_>>();
         assert_eq!(names(&placed.inode), [b"capability".to_vec(), b"small".to_vec()]);
         assert_eq!(names(&placed.block), [b"big".to_vec()]);
         assert_eq!(placed.kept().len(), 2);

@@ -177,7 +177,7 @@ fn listed(store: &Store) -> Result<Vec<Choice>> {
         .manifests
         .unwrap_or_default()
         .into_iter()
-        .map(|one| (one, Vec::new(), Vec::new()))
+        .map(|entry| (entry, Vec::new(), Vec::new()))
         .collect();
     let mut images: Vec<Choice> = Vec::new();
     let mut seen = 0;
@@ -194,7 +194,11 @@ fn listed(store: &Store) -> Result<Vec<Choice>> {
         digests.insert(0, descriptor.digest.clone());
         names.extend(descriptor.names());
         if let Some(manifests) = document.manifests {
-            waiting.extend(manifests.into_iter().map(|one| (one, digests.clone(), names.clone())));
+            waiting.extend(
+                manifests
+                    .into_iter()
+                    .map(|child| (child, digests.clone(), names.clone())),
+            );
         } else if let Some(config) = document.config {
             if !config.is_of_image() {
                 continue;

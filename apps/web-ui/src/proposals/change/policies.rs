@@ -212,7 +212,10 @@ impl Group {
             .iter()
             .map(|(before, after)| Line::new(before.as_ref(), after.as_ref(), is_first))
             .collect();
-        let title = after.or(before).map(|one| escape(&one.title)).unwrap_or_default();
+        let title = after
+            .or(before)
+            .map(|alternative| escape(&alternative.title))
+            .unwrap_or_default();
         let title = match (before, after) {
             (None, Some(_)) if !is_first => format!("<ins>{title}</ins>"),
             (Some(_), None) => format!("<del>{title}</del>"),

@@ -60,9 +60,9 @@ pub(super) async fn parts(details: &ProposalDetails, visit: &PageContext, limit:
     }
     let service = visit.service();
     let mut ended = proposals::latest_first(service).await?;
-    ended.retain(|one| ["Rejected", "Withdrawn", "Failed", "Dropped"].contains(&one.state.as_str()));
+    ended.retain(|candidate| ["Rejected", "Withdrawn", "Failed", "Dropped"].contains(&candidate.state.as_str()));
     ended.truncate(MAX_COMPARED);
-    let actions = ended.iter().map(|one| service.proposal_actions(&one.id));
+    let actions = ended.iter().map(|candidate| service.proposal_actions(&candidate.id));
     let actions = join_all(actions.collect::<Vec<_>>()).await;
     let wanted = subjects(&now);
     for (proposal, actions) in ended.iter().zip(actions) {

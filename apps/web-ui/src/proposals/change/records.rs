@@ -124,7 +124,12 @@ fn ends_proposal(write: &Write) -> bool {
 /// Returns whether a write adds an invitation claim whose values are all shown on the page as personal data.
 fn is_personal(write: &Write, details: &ProposalDetails) -> bool {
     let values = write.after.as_ref().and_then(Value::as_array);
-    let is_known = |value: &Value| details.personal.iter().any(|one| value == one.digest.as_str());
+    let is_known = |value: &Value| {
+        details
+            .personal
+            .iter()
+            .any(|personal| value == personal.digest.as_str())
+    };
     write.table.starts_with("public:ccf.gov.user_invitations-")
         && write.before.is_none()
         && values.is_some_and(|values| values.iter().all(is_known))

@@ -138,7 +138,7 @@ async fn read(action: &Action, is_open: bool, service: &Service) -> Result<Optio
     let id = |name: &str| args.text(name).map(str::to_owned);
     let data = |name: &str| {
         args.get(name)
-            .and_then(|one| one.get("data"))
+            .and_then(|argument| argument.get("data"))
             .cloned()
             .unwrap_or_default()
     };

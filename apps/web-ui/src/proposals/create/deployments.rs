@@ -91,7 +91,10 @@ fn answers_room<'a>(
     let release = Release::read_agent(&files, None).map_err(|why| {
         Problem::input(match why {
             ReleaseError::Missing(artifacts) => {
-                let copies: Vec<String> = artifacts.iter().map(|one| one.copy_command("release")).collect();
+                let copies: Vec<String> = artifacts
+                    .iter()
+                    .map(|artifact| artifact.copy_command("release"))
+                    .collect();
                 format!(
                     "The selected folder is missing a file from Microsoft's release. To download it, run: {}",
                     copies.join(" && ")
@@ -158,7 +161,8 @@ impl Chosen {
 
     /// Merges a policy change into any existing change with the same evidence kind and operation.
     fn change(&mut self, change: PolicyChange) {
-        let same = |one: &&mut PolicyChange| one.operation == change.operation && one.kind == change.kind;
+        let same =
+            |existing: &&mut PolicyChange| existing.operation == change.operation && existing.kind == change.kind;
         match self.changes.iter_mut().find(same) {
             Some(one) => change_policy(&mut one.claims, Operation::Add.name(), &change.claims),
             None => self.changes.push(change),

@@ -43,7 +43,10 @@ pub(super) async fn actions(
         }
         "invitation" => invitation(fields, visit).await?,
         "invitation-removal" => {
-            known(service.user_invitations().await?.iter().map(|one| one.id.as_str()), &of)?;
+            known(
+                service.user_invitations().await?.iter().map(|open| open.id.as_str()),
+                &of,
+            )?;
             Action::new("remove_user_invitation_by_jwt_claims", json!({ "invitationId": of }))
         }
         _ => return Ok(None),
@@ -231,7 +234,7 @@ fn new_id(role: &str, known: &[UserInvitation]) -> Result<String, Problem> {
         let random = random_bytes::<4>().map_err(|why| Problem::Refused(client::ClientError::from(why).into()))?;
         return Ok(format!("user-{}", hex::encode(random)));
     }
-    if known.iter().any(|one| one.id == role) {
+    if known.iter().any(|existing| existing.id == role) {
         return Err(Problem::input(format!(
             "An invitation named “{role}” already exists. Choose another role."
         )));

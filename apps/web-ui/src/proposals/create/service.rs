@@ -53,7 +53,7 @@ pub(super) async fn actions(
             args: None,
         },
         "delegation-end" => {
-            if !DELEGATIONS.iter().any(|one| one.option == of) {
+            if !DELEGATIONS.iter().any(|delegation| delegation.option == of) {
                 return Err(Problem::input("This option does not exist."));
             }
             Action::new("set_cgs_runtime_options", json!({ "option": of, "status": "disabled" }))
@@ -61,7 +61,7 @@ pub(super) async fn actions(
         "software-withdrawal" => {
             let digest = fields.text("digest");
             let status = service.software(&of).await?;
-            let release = status.releases.iter().find(|one| one.digest == digest);
+            let release = status.releases.iter().find(|version| version.digest == digest);
             let release = release
                 .ok_or_else(|| Problem::input("None of this contract's clean rooms has run this software version."))?;
             let arguments = json!({

@@ -484,7 +484,10 @@ fn plan_number_covers_every_replaced_value() {
     let plan = Plan::new(&wanted, &[], &scheduled);
     assert_ne!(plan.number(), reviewed.number());
     let findings = &entry(&plan, "trial").findings;
-    assert!(findings.iter().any(|one| one.text.contains("cancels")), "{findings:?}");
+    assert!(
+        findings.iter().any(|finding| finding.text.contains("cancels")),
+        "{findings:?}"
+    );
 
     // A second member gets the same plan number after the first member has submitted the proposals.
     for (entry, id) in reviewed

@@ -15,7 +15,7 @@ pub(super) fn write_canonical(element: Node<'_, '_>, signature: Node<'_, '_>, te
     text.push_str(name);
     text.push_str(&declarations(element, element.parent_element()));
     let mut attributes: Vec<_> = element.attributes().collect();
-    attributes.sort_by_key(|one| (one.namespace().unwrap_or_default(), one.name()));
+    attributes.sort_by_key(|attr| (attr.namespace().unwrap_or_default(), attr.name()));
     for attribute in attributes {
         let name = source.get(attribute.range_qname()).unwrap_or_default();
         text.push_str(&format!(" {name}=\"{}\"", escaped_value(attribute.value())));
@@ -36,8 +36,8 @@ pub(super) fn declarations(element: Node<'_, '_>, around: Option<Node<'_, '_>>) 
     let is_known = |prefix, uri| around.is_some_and(|around| around.lookup_namespace_uri(prefix) == Some(uri));
     let mut declared: Vec<(&str, &str)> = element
         .namespaces()
-        .filter(|one| !is_known(one.name(), one.uri()))
-        .map(|one| (one.name().unwrap_or_default(), one.uri()))
+        .filter(|namespace| !is_known(namespace.name(), namespace.uri()))
+        .map(|namespace| (namespace.name().unwrap_or_default(), namespace.uri()))
         .collect();
     declared.sort_unstable();
     let declaration = |(prefix, uri): (&str, &str)| {

@@ -128,7 +128,7 @@ pub(super) fn policies(file: &Path) -> Result<Vec<Named>> {
     // Delegates that are inactive for only one kind of evidence are already excluded by inheritance.
     let inactive = inactive.as_array().into_iter().flatten();
     let inactive: Vec<String> = inactive
-        .filter(|one| one.get("policyType").is_none())
+        .filter(|delegate| delegate.get("policyType").is_none())
         .map(name_of)
         .collect();
     let mut policies = vec![(file.display().to_string(), object.clone())];

@@ -222,14 +222,14 @@ fn show(applied: &[Applied<'_>], planned: &Planned, me: &str, context: &Context)
     let is_done = |entry: &PlannedEntry| {
         applied
             .iter()
-            .any(|one| one.entry.name == entry.name && one.result.is_ok())
+            .any(|attempt| attempt.entry.name == entry.name && attempt.result.is_ok())
     };
     let left: Vec<_> = planned.open_entries(me).filter(|(entry, _)| !is_done(entry)).collect();
     let values: Vec<Value> = applied.iter().map(Applied::value).collect();
     let names: Vec<&str> = left.iter().map(|(entry, _)| entry.name.as_str()).collect();
     let value = json!({ "applied": values, "left": names });
     context.show(&value, || {
-        let mut text: String = applied.iter().map(|one| one.text(context)).collect();
+        let mut text: String = applied.iter().map(|attempt| attempt.text(context)).collect();
         for (entry, has_say) in &left {
             let name = one_line(&entry.name);
             text += &match (has_say, &entry.step) {

@@ -194,7 +194,7 @@ impl Scenario<'_> {
 /// Checks, before the vote, that the attestation policy's host data matches the container policy being deployed.
 fn check_policy(actions: &[Action]) -> Result<String> {
     let part = |action: &str, pointer: &str| {
-        let action = actions.iter().find(|one| one.name == action);
+        let action = actions.iter().find(|candidate| candidate.name == action);
         action
             .and_then(|action| action.args.as_ref()?.pointer(pointer))
             .and_then(Value::as_str)

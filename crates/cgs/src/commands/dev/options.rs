@@ -74,8 +74,8 @@ pub(super) fn parties(data: &[Given<PathBuf>], secrets: &[Given<Value>], usual: 
         }
     }
     let mut ids = BTreeSet::new();
-    let named = data.iter().map(|one| (&one.owner, &one.name));
-    for (owner, name) in named.chain(secrets.iter().map(|one| (&one.owner, &one.name))) {
+    let named = data.iter().map(|entry| (&entry.owner, &entry.name));
+    for (owner, name) in named.chain(secrets.iter().map(|secret| (&secret.owner, &secret.name))) {
         if !ids.insert((owner, name)) {
             return Err(argument!(
                 "{owner}/{name} is specified more than once. Choose a different name"

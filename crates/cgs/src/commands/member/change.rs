@@ -160,7 +160,7 @@ fn describe_successors(actions: &[Action], people: &People) -> Option<String> {
 /// Rejects a removal that would leave no recovery share holder, and explains what else is needed if only one holder
 /// would remain.
 async fn check_holders(member: &Member, people: &People, session: &Session, context: &Context) -> Result {
-    let holds = |one: &Member| one.holds_share() || one.holds_recovery_secret();
+    let holds = |candidate: &Member| candidate.holds_share() || candidate.holds_recovery_secret();
     if !holds(member) {
         return Ok(());
     }

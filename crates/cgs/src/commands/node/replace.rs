@@ -396,13 +396,17 @@ impl Admitted {
             return Vec::new();
         };
         let mut actions = Vec::new();
-        if self.measurements.contains(&old.measurement) && others.iter().all(|one| one.measurement != old.measurement) {
+        if self.measurements.contains(&old.measurement)
+            && others.iter().all(|software| software.measurement != old.measurement)
+        {
             actions.push(Action::new(
                 "remove_snp_measurement",
                 json!({ "measurement": old.measurement }),
             ));
         }
-        if self.host_data.contains_key(&old.host_data) && others.iter().all(|one| one.host_data != old.host_data) {
+        if self.host_data.contains_key(&old.host_data)
+            && others.iter().all(|software| software.host_data != old.host_data)
+        {
             actions.push(Action::new(
                 "remove_snp_host_data",
                 json!({ "host_data": old.host_data }),

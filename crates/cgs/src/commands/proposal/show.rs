@@ -232,7 +232,7 @@ impl ShownProposal<'_> {
         if let Some(failure) = &self.proposal.failure {
             head.pair("failure", voting::reason(failure));
         }
-        let has_say = |one: &&ShownVote| one.vote.is_some() || self.deciders.contains(&one.member_id);
+        let has_say = |vote: &&ShownVote| vote.vote.is_some() || self.deciders.contains(&vote.member_id);
         for one in self.votes.iter().filter(has_say) {
             let time = one.time.map(|time| format!(", {}", minute(time))).unwrap_or_default();
             let reason = one.reason.as_ref();

@@ -254,11 +254,11 @@ pub(crate) fn keys(terms: &Terms, names: &Names) -> Value {
             first_reviewers,
             needs: _,
         } = results;
-        let recipient = |one: &Principal| {
-            if *one == Principal::member(&one.id) {
-                names.of(&one.id).to_owned()
+        let recipient = |principal: &Principal| {
+            if *principal == Principal::member(&principal.id) {
+                names.of(&principal.id).to_owned()
             } else {
-                format!("user:{}", one.id)
+                format!("user:{}", principal.id)
             }
         };
         let results = json!({

@@ -83,8 +83,8 @@ pub(crate) fn policy_difference(tx: &mut Tx, contract: &str, record: &Value, clo
     let policy = text("policy");
     let version = text("policyVersion");
     let current = admission::versions(tx, contract, policy, MatchingRules::of_record(record), clock)?;
-    let Some(matched) = current.iter().find(|one| one.id == version) else {
-        let current: Vec<&str> = current.iter().map(|one| one.id.as_str()).collect();
+    let Some(matched) = current.iter().find(|candidate| candidate.id == version) else {
+        let current: Vec<&str> = current.iter().map(|candidate| candidate.id.as_str()).collect();
         return Ok(Some(format!(
             "the record specifies version {version:?} of policy {policy:?}, but the version in force was {}",
             current.join(" or ")
@@ -125,8 +125,8 @@ pub fn policy_of(
     record: &Value,
 ) -> Result<Option<(&'static EvidenceKind, Map<String, Value>)>> {
     let named = named_version(tx, contract, record, MatchingRules::of_record(record))?;
-    Ok(named.map(|one| {
-        let (kind, claims) = one.parts();
+    Ok(named.map(|version| {
+        let (kind, claims) = version.parts();
         (kind, claims.clone())
     }))
 }
@@ -136,7 +136,9 @@ fn named_version(tx: &mut Tx, contract: &str, record: &Value, rules: MatchingRul
     let text = |name: &str| record.text(name).unwrap_or_default();
     let (_, clock) = terms::recorded_time(record);
     let current = admission::versions(tx, contract, text("policy"), rules, clock)?;
-    Ok(current.into_iter().find(|one| one.id == text("policyVersion")))
+    Ok(current
+        .into_iter()
+        .find(|candidate| candidate.id == text("policyVersion")))
 }
 
 /// Checks evidence claims against the policy that a record specifies, and returns the first unmet claim. Claims that
@@ -163,7 +165,10 @@ pub fn unmet_claim(
         )));
     }
     let explained = explain(&[("", &as_written(policy)?)], &kind.claims(claims, true));
-    let mut claims = explained.alternatives.into_iter().flat_map(|one| one.claims);
+    let mut claims = explained
+        .alternatives
+        .into_iter()
+        .flat_map(|alternative| alternative.claims);
     let unmet =
         claims.find(|claim| !claim.met && (claim.found.is_some() || ENDORSEMENT.contains(&claim.claim.as_str())));
     Ok(unmet.map(|claim| match claim.found {
@@ -201,7 +206,10 @@ pub fn earlier_rules_gap(
     let mut added = current.parts().1.clone();
     added.retain(|claim, values| earlier.parts().1.get(claim) != Some(values));
     let explained = explain(&[("", &as_written(&added)?)], proven.unwrap_or(&Claims::new()));
-    let claims = explained.alternatives.into_iter().flat_map(|one| one.claims);
+    let claims = explained
+        .alternatives
+        .into_iter()
+        .flat_map(|alternative| alternative.claims);
     let unmet = claims.filter(|claim| !claim.met && added.contains_key(&claim.claim));
     let mut unmet: Vec<String> = unmet.map(|claim| claim.claim).collect();
     unmet.sort();

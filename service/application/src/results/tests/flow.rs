@@ -154,7 +154,8 @@ fn every_step_has_receipt_and_passes_audit() {
             .base()
             .get(&table, b"r1")
             .filter(|now| before.get(&table, b"r1") != Some(*now));
-        let fault = audit::inconsistency(&mut Tx::new(before), "c", &step, written.map(|one| &*one.value)).unwrap();
+        let fault =
+            audit::inconsistency(&mut Tx::new(before), "c", &step, written.map(|stored| &*stored.value)).unwrap();
         assert_eq!(fault, None, "{step}");
         steps.push(step["step"].as_str().unwrap().to_owned());
     };

@@ -109,7 +109,7 @@ fn check_audience(issuer: &str, token: &Parsed<'_>, voted: Option<Bytes>) -> Res
     let is_voted = |audience: &Value| {
         audience
             .as_str()
-            .is_some_and(|one| voted.iter().any(|other| other == one))
+            .is_some_and(|claimed_audience| voted.iter().any(|other| other == claimed_audience))
     };
     let claimed = token.payload.get("aud").unwrap_or(&Value::Null);
     let accepted = match claimed {

@@ -140,7 +140,7 @@ pub(crate) fn consensus(context: &NodeContext, _: &Input) -> HandlerResult<Map<S
         group
             .members
             .get(id)
-            .map_or(is_alone && id == group.node_id, |one| one.is_voter)
+            .map_or(is_alone && id == group.node_id, |member| member.is_voter)
     };
     let voters = addresses(&committed, votes);
     let mut details = json!({
@@ -153,7 +153,9 @@ pub(crate) fn consensus(context: &NodeContext, _: &Input) -> HandlerResult<Map<S
         "reconfiguration_type": "OneTransaction",
         "ticking": true,
     });
-    let learners = addresses(&committed, |id| group.members.get(id).is_some_and(|one| !one.is_voter));
+    let learners = addresses(&committed, |id| {
+        group.members.get(id).is_some_and(|member| !member.is_voter)
+    });
     let waiting: Vec<String> = membership::waiting(&group, &committed)
         .iter()
         .map(ToString::to_string)

@@ -169,7 +169,11 @@ fn change_voters(
     if next.contains(own) {
         return Some(MembershipChange::SetVoters(next));
     }
-    let is_current = |id: &&String| members.get(*id).is_some_and(|one| one.health == MemberHealth::Current);
+    let is_current = |id: &&String| {
+        members
+            .get(*id)
+            .is_some_and(|member| member.health == MemberHealth::Current)
+    };
     if let Some(successor) = next.intersection(voters).find(is_current) {
         return Some(MembershipChange::HandOver(successor.clone()));
     }

@@ -335,7 +335,7 @@ async fn service_without_keys_is_recovered_with_shares() {
         .as_array()
         .unwrap()
         .iter()
-        .map(|one| &one["serviceIdentity"])
+        .map(|recovery| &recovery["serviceIdentity"])
         .collect();
     assert_eq!(identities, [&json!(second.to_pem()), &json!(third.to_pem())]);
     node.stop().await;

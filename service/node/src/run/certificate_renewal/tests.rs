@@ -446,7 +446,7 @@ async fn d38_expiry_warnings_are_issued_in_time() {
         shown
             .warnings(now)
             .iter()
-            .map(|one| one.contains("this node"))
+            .map(|warning| warning.contains("this node"))
             .collect()
     };
     assert_eq!(named(day(59)), Vec::<bool>::new());
@@ -468,7 +468,7 @@ async fn d38_expiry_warnings_are_issued_in_time() {
 
 /// Returns whether a webpki-based client that trusts only `root` accepts the certificate chain.
 fn accepts(root: &Certificate, chain: &[Vec<u8>], now: i64) -> bool {
-    let der = |one: &Vec<u8>| CertificateDer::from(one.clone());
+    let der = |bytes: &Vec<u8>| CertificateDer::from(bytes.clone());
     let mut roots = RootCertStore::empty();
     roots.add(der(&root.der().to_vec())).unwrap();
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());

@@ -229,7 +229,7 @@ impl Scrape {
     fn sessions(&self, page: &mut Page<'_>) -> fmt::Result {
         let each = |count: fn(&Counts) -> usize| {
             let interfaces = self.interfaces.iter();
-            interfaces.map(move |one| ([("interface", one.name.as_str())], count(&one.counts())))
+            interfaces.map(move |interface| ([("interface", interface.name.as_str())], count(&interface.counts())))
         };
         page.gauges("cgs_sessions", "Number of open sessions", each(|counts| counts.active))?;
         page.gauges(
@@ -245,7 +245,7 @@ impl Scrape {
         page.counters(
             "cgs_session_errors",
             "Connections and requests rejected by the HTTP server, by kind",
-            self.interfaces.iter().flat_map(|one| errors(one)),
+            self.interfaces.iter().flat_map(|interface| errors(interface)),
         )
     }
 }

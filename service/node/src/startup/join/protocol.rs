@@ -72,7 +72,7 @@ impl Addresses {
         Self {
             node_to_node_interface: Interface::of(&network.node_to_node),
             rpc_interfaces: interfaces
-                .map(|one| (one.name.clone(), Interface::of(&one.address)))
+                .map(|interface| (interface.name.clone(), Interface::of(&interface.address)))
                 .collect(),
         }
     }

@@ -50,7 +50,7 @@ impl Words {
     /// option.
     fn delegation(&mut self, arguments: &Value) -> bool {
         let option = text(arguments, "option");
-        let Some(known) = DELEGATIONS.iter().find(|one| one.option == option) else {
+        let Some(known) = DELEGATIONS.iter().find(|candidate| candidate.option == option) else {
             return false;
         };
         match text(arguments, "status") {

@@ -257,7 +257,7 @@ async fn joined_nodes_continue_without_first_node() {
         );
         joined.push(new);
     }
-    let ids: Vec<_> = joined.iter().map(|one| one.node.node.node_id.clone()).collect();
+    let ids: Vec<_> = joined.iter().map(|peer| peer.node.node.node_id.clone()).collect();
     promote(first.replica(), &ids[1], &[&own, &ids[0]]).await;
     first.stop.send_replace(true);
     first.running.stop().await;

@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn allowed_addresses_are_used_and_rejected_addresses_reported() {
-        let addresses = ["10.0.0.1", "203.0.113.7"].map(|one| SocketAddr::new(one.parse().unwrap(), 443));
+        let addresses = ["10.0.0.1", "203.0.113.7"].map(|ip| SocketAddr::new(ip.parse().unwrap(), 443));
         assert_eq!(
             allowed_addresses("a", Chosen::ByIssuer, addresses.into_iter()).unwrap(),
             addresses[1..]

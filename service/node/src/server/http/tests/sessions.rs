@@ -193,7 +193,7 @@ async fn http2_streams_and_windows_are_bounded() {
         stream.read_exact(&mut body).await.unwrap();
         let number = |bytes: &[u8]| u32::from_be_bytes(bytes.try_into().unwrap());
         match head[3] {
-            4 => settings.extend(body.chunks(6).map(|one| (one[1], number(&one[2..])))),
+            4 => settings.extend(body.chunks(6).map(|entry| (entry[1], number(&entry[2..])))),
             8 => ahead += number(&body),
             _ => {}
         }
